@@ -382,6 +382,8 @@ impl FakeBroker {
             | Api::Login
             | Api::AlterAcls
             | Api::ListAcls
+            | Api::AlterQuota
+            | Api::ListQuotas
             | Api::Vouch
             | Api::CheckPassword
             | Api::TopicSizes => self.refuse(connection, &header, ErrorCode::Unsupported),

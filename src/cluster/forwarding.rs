@@ -14,8 +14,8 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
-    Decide, DecideAcls, DecideUser, DecidedOn, FindOn, FoundOn, Outcome, ProduceOn, ProducedOn, Question,
-    Sought,
+    Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, Outcome, ProduceOn, ProducedOn,
+    Question, Sought,
 };
 
 use super::distant::behind_is_not_leading;
@@ -23,6 +23,7 @@ use super::metadata::Decided as DecidedThere;
 use super::reasons;
 use super::remote::RemoteRequest;
 use crate::access::permissions::AlterAcls;
+use crate::access::quotas::AlterQuota;
 use crate::access::users::AlterUser;
 use crate::data::list_offsets::Listed;
 use crate::data::{Acks, OffsetFound, OffsetWanted, PartError, Position};
@@ -35,7 +36,7 @@ use crate::metadata::controller::{
     outcome_unknown,
 };
 use crate::metadata::level::Level;
-use crate::metadata::users;
+use crate::metadata::{quotas, users};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long another node may take to answer: longer than a partition needs for another leader. One that hears nothing is given up
@@ -301,6 +302,9 @@ impl ShardHost {
             // It may not understand the question.
             return self.tell_decision(origin, Err(users::too_early()), effects);
         }
+        if matches!(command, Command::AlterQuota(_)) && self.metadata_level() < Level::QUOTAS {
+            return self.tell_decision(origin, Err(quotas::too_early()), effects);
+        }
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let request = cluster.remote.next_number();
         let due = cluster.now + ANSWERED_WITHIN;
@@ -329,6 +333,12 @@ impl ShardHost {
     pub(super) fn handle_decide_acls(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideAcls { request, acls }) = frame::decode(frame.body) else { return };
         self.decide_if_parsed(from, request, AlterAcls::parse(acls).map(Command::AlterAcls));
+    }
+
+    /// The same about quotas.
+    pub(super) fn handle_decide_quota(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(DecideQuota { request, quota }) = frame::decode(frame.body) else { return };
+        self.decide_if_parsed(from, request, AlterQuota::parse(&quota).map(Command::AlterQuota));
     }
 
     fn decide_if_parsed(&mut self, from: Peer, request: u64, command: Result<Command, String>) {
@@ -417,6 +427,9 @@ fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
         }
         Command::AlterAcls(alter) => {
             return encode(Kind::DecideAcls, &DecideAcls { request, acls: alter.request() }, []);
+        }
+        Command::AlterQuota(alter) => {
+            return encode(Kind::DecideQuota, &DecideQuota { request, quota: alter.request() }, []);
         }
         Command::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only }) => {
             Question::Create { name, partitions, replication_factor, configs, validate_only }

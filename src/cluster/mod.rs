@@ -214,6 +214,7 @@ impl ShardHost {
             Kind::RunsOn => self.handle_runs_on(from, frame),
             Kind::DecideUser => self.handle_decide_user(from, frame),
             Kind::DecideAcls => self.handle_decide_acls(from, frame),
+            Kind::DecideQuota => self.handle_decide_quota(from, frame),
             Kind::Alive | Kind::Hello | Kind::Welcome | Kind::Refusal => {}
         }
     }

@@ -13,7 +13,10 @@ use super::list_groups::Filter;
 use super::settings_changed::Changing;
 use super::several_groups::SeveralGroups;
 use super::topics::Topics;
-use super::{Asked, acls, alter_configs, describe_log_dirs, incremental_alter_configs, metadata_told, users};
+use super::{
+    Asked, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
+    metadata_told, users,
+};
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
@@ -51,6 +54,7 @@ pub(super) enum Kept {
     AlterConfigs(Changing),
     IncrementalAlterConfigs(Changing),
     AlterUsers(users::Changing),
+    AlterQuotas(alter_client_quotas::Changing),
     CreateAcls(acls::Creating),
     DeleteAcls(acls::Deleting),
     /// A password is checked; the answer goes out as it is, or in a response.
@@ -181,6 +185,7 @@ impl ShardHost {
                 form.encode(&incremental_alter_configs::response(changing, decisions))
             }
             Kept::AlterUsers(changing) => form.encode(&changing.response(decisions)),
+            Kept::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
             Kept::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
             Kept::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
             kept => unreachable!("no decision is asked for by {kept:?}"),

@@ -2,6 +2,7 @@
 //! [`ringmain_wire::kafka`]; what is served in which versions stands in `registry`.
 
 mod acls;
+mod alter_client_quotas;
 mod alter_configs;
 mod api_versions;
 mod brokers;
@@ -12,6 +13,7 @@ mod create_topics;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;

@@ -6,7 +6,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::Api;
 
 use super::needs::{self, Needs};
-use super::{Asked, Closing, acls, elect_leaders, users};
+use super::{Asked, Closing, acls, alter_client_quotas, elect_leaders, users};
 use crate::access::permissions::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -230,6 +230,12 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=1,
         needs: Needs::Cluster(DescribeConfigs, needs::refuse_quotas),
         handle: ShardHost::kafka_describe_quotas,
+    },
+    Row {
+        api: Api::AlterClientQuotas,
+        versions: 0..=1,
+        needs: Needs::Cluster(AlterConfigs, alter_client_quotas::refuse),
+        handle: ShardHost::kafka_alter_quotas,
     },
     Row {
         api: Api::DescribeUserScramCredentials,

@@ -10,9 +10,6 @@ use ringmain_wire::kafka::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
     ScramCredentialUpsertion,
 };
-use ringmain_wire::kafka::describe_client_quotas::{
-    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-};
 use ringmain_wire::kafka::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
@@ -91,17 +88,6 @@ impl ShardHost {
             names.iter().map(described_or_not).collect()
         };
         Ok(self.respond(asked, &DescribeUserScramCredentialsResponse { results, ..Default::default() }))
-    }
-
-    /// `kafka-configs` asks for the quotas of users before it describes them. There are none.
-    pub(super) fn kafka_describe_quotas(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        asked.decode::<DescribeClientQuotasRequest<'_>>()?;
-        let response = DescribeClientQuotasResponse { entries: Some(Vec::new()), ..Default::default() };
-        Ok(self.respond(asked, &response))
     }
 
     pub(super) fn kafka_alter_users(

@@ -14,6 +14,7 @@ pub use super::change::{Change, UnreadableChange};
 use super::config::{SettingsInForce, TopicSettings};
 use super::level::Level;
 use crate::access::permissions::Permissions;
+use crate::access::quotas::Quotas;
 use crate::access::users::Users;
 use crate::groups::OFFSETS_TOPIC;
 use crate::plural::agreeing;
@@ -150,6 +151,7 @@ pub struct Catalog {
     members: Vec<ReplicaId>,
     users: Users,
     permissions: Permissions,
+    quotas: Quotas,
     /// The highest of what was applied.
     level: Level,
 }
@@ -216,6 +218,11 @@ impl Catalog {
         &self.permissions
     }
 
+    /// Who may take how much.
+    pub fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
     /// The lowest level that a node has to read to know all that was decided.
     pub fn level(&self) -> Level {
         self.level
@@ -280,6 +287,7 @@ impl Catalog {
             }
             Change::SetUser { name, user, secret } => self.users.set(name, user, secret),
             Change::AlterAcls(alter) => self.permissions.alter(alter),
+            Change::AlterQuota(alter) => self.quotas.alter(alter),
             Change::AddPartitions { id, partitions } => {
                 if let Some(topic) = self.topics.get_mut(id) {
                     let before = topic.partitions;

@@ -4,6 +4,7 @@ use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::permissions::AlterAclsRequest;
+use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::users::LoginChange;
 use rkyv::rancor::Error as ArchiveError;
 use rkyv::util::AlignedVec;
@@ -11,6 +12,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::level::Level;
 use crate::access::permissions::AlterAcls;
+use crate::access::quotas::AlterQuota;
 use crate::access::scram::Credentials;
 use crate::access::users::{Secret, User, credentials_of, kept_of, mechanism_of, number_of};
 
@@ -55,6 +57,8 @@ pub enum Change {
     },
     /// Permissions are like that from now on.
     AlterAcls(AlterAcls),
+    /// Quotas of somebody are like that from now on.
+    AlterQuota(AlterQuota),
     /// It has that many partitions from now on.
     AddPartitions {
         /// The topic.
@@ -146,6 +150,7 @@ const FORM_KINDS: u8 = 3;
 const KIND_GROUPS: u8 = 1;
 const KIND_USER: u8 = 2;
 const KIND_ACLS: u8 = 3;
+const KIND_QUOTA: u8 = 4;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,6 +193,7 @@ impl Change {
         match self {
             Self::AlterGroups { level, .. } => *level,
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
+            Self::AlterQuota(_) => Level::QUOTAS,
             Self::CreateTopic { .. }
             | Self::AlterTopic { .. }
             | Self::AddPartitions { .. }
@@ -224,6 +230,7 @@ impl Change {
                 record(&[FORM_KINDS, KIND_USER, 1], rkyv::to_bytes(&user))
             }
             Self::AlterAcls(alter) => record(&[FORM_KINDS, KIND_ACLS, 1], rkyv::to_bytes(&alter.request())),
+            Self::AlterQuota(alter) => record(&[FORM_KINDS, KIND_QUOTA, 1], rkyv::to_bytes(&alter.request())),
             Self::AddPartitions { id, partitions } => {
                 record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::AddPartitions { id, partitions }))
             }
@@ -264,6 +271,10 @@ impl Change {
             [FORM_KINDS, KIND_ACLS, 1, body @ ..] => {
                 let request = rkyv::from_bytes::<AlterAclsRequest, _>(body).map_err(malformed)?;
                 AlterAcls::parse(request).map(Self::AlterAcls).map_err(|_| UnreadableChange::Malformed)
+            }
+            [FORM_KINDS, KIND_QUOTA, 1, body @ ..] => {
+                let request = rkyv::from_bytes::<QuotaEntry, _>(body).map_err(malformed)?;
+                AlterQuota::parse(&request).map(Self::AlterQuota).map_err(|_| UnreadableChange::Malformed)
             }
             &[FORM_KINDS, kind, version, ..] => Err(UnreadableChange::Kind { kind, version }),
             [] | [FORM_KINDS, ..] => Err(UnreadableChange::Malformed),

@@ -16,8 +16,9 @@ use super::catalog::{Catalog, Change, Topic, is_internal};
 use super::config::{self, IN_SYNC_MIN};
 use super::group_settings::find_stored;
 use super::level::Level;
-use super::{permissions, users};
+use super::{permissions, quotas, users};
 use crate::access::permissions::AlterAcls;
+use crate::access::quotas::AlterQuota;
 use crate::access::users::AlterUser;
 use crate::groups::OFFSETS_TOPIC;
 use crate::groups::host::offsets_topic;
@@ -66,13 +67,15 @@ pub enum Command {
     AlterUser(AlterUser),
     /// Change permissions.
     AlterAcls(AlterAcls),
+    /// Change quotas.
+    AlterQuota(AlterQuota),
 }
 
 impl Command {
     /// Whether asking twice does the same as asking once, and gives the same answer.
     pub(crate) fn is_repeatable(&self) -> bool {
         match self {
-            Self::Alter(_) | Self::ProducerIds { .. } | Self::AlterAcls(_) => true,
+            Self::Alter(_) | Self::ProducerIds { .. } | Self::AlterAcls(_) | Self::AlterQuota(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
             Self::AddPartitions(_) | Self::Delete(_) => false,
@@ -87,7 +90,9 @@ impl Command {
             Self::Alter(alter) => &alter.name,
             Self::AddPartitions(add) => &add.name,
             Self::Delete(delete) => &delete.name,
-            Self::ProducerIds { .. } | Self::AlterUser(_) | Self::AlterAcls(_) => return None,
+            Self::ProducerIds { .. } | Self::AlterUser(_) | Self::AlterAcls(_) | Self::AlterQuota(_) => {
+                return None;
+            }
         };
         let message = format!("topic {name:?} is the broker's own; it can be read and not changed");
         is_internal(name).then_some(Refusal { reason: Reason::InvalidTopicName, message })
@@ -278,7 +283,8 @@ impl Controller {
         | Change::AlterGroups { .. }
         | Change::ProducerIds { .. }
         | Change::SetUser { .. }
-        | Change::AlterAcls(_) = self.current.as_ref()?.change
+        | Change::AlterAcls(_)
+        | Change::AlterQuota(_) = self.current.as_ref()?.change
         {
             // Whoever asks again gets the same answer.
             return self.handle_log_failed(Reason::NotLeader);
@@ -326,6 +332,7 @@ impl Controller {
             Command::Delete(request) => delete(catalog, &request),
             Command::AlterUser(request) => users::alter(catalog, &request, self.level),
             Command::AlterAcls(request) => permissions::alter(catalog, request, self.level),
+            Command::AlterQuota(request) => quotas::alter(catalog, request, self.level),
             Command::ProducerIds { count } => {
                 let first = catalog.producer_next().get();
                 let next = first.checked_add(i64::from(count)).ok_or_else(|| Refusal {

@@ -7,7 +7,7 @@
 
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
-use ringmain_wire::peer::{METADATA_KINDS_VERSION, USERS_VERSION, VERSION_MIN};
+use ringmain_wire::peer::{METADATA_KINDS_VERSION, QUOTAS_VERSION, USERS_VERSION, VERSION_MIN};
 
 use crate::host::ShardHost;
 
@@ -16,7 +16,7 @@ use crate::host::ShardHost;
 pub struct Level(u8);
 
 /// By level, the first version of the protocol between nodes that reads it.
-const SINCE: [u16; 3] = [VERSION_MIN, METADATA_KINDS_VERSION, USERS_VERSION];
+const SINCE: [u16; 4] = [VERSION_MIN, METADATA_KINDS_VERSION, USERS_VERSION, QUOTAS_VERSION];
 
 impl Level {
     /// What every release reads.
@@ -25,8 +25,10 @@ impl Level {
     pub const GROUPS: Self = Self(1);
     /// There are users.
     pub const USERS: Self = Self(2);
+    /// There are quotas.
+    pub const QUOTAS: Self = Self(3);
     /// What this release reads.
-    pub const NEWEST: Self = Self::USERS;
+    pub const NEWEST: Self = Self::QUOTAS;
 
     /// The level that a node reads which speaks this version of the protocol, as far as this release knows.
     pub fn read_by(protocol: u16) -> Self {
@@ -92,7 +94,7 @@ mod tests {
         assert_eq!(Level::read_by(0), Level::FIRST, "one that was never heard");
         assert_eq!(Level::read_by(METADATA_KINDS_VERSION - 1), Level::FIRST);
         assert_eq!([VERSION, VERSION + 1].map(Level::read_by), [Level::NEWEST; 2]);
-        for level in [Level::FIRST, Level::GROUPS, Level::USERS] {
+        for level in [Level::FIRST, Level::GROUPS, Level::USERS, Level::QUOTAS] {
             assert_eq!(Level::read_by(level.protocol()), level);
         }
         assert_eq!(SINCE.len(), usize::from(Level::NEWEST.get()) + 1);

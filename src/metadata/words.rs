@@ -1,7 +1,8 @@
-//! What a command changes, in words for the audit log. Values are left out: they may be long, and some are secret.
+//! What a command changes, in words for the audit log. Values of settings and users are left out: they may be long, and some are secret.
 
 use super::controller::{AddPartitions, AlterTopic, Command};
 use crate::access::permissions::AlterAcls;
+use crate::access::quotas::AlterQuota;
 use crate::access::users::AlterUser;
 
 /// Permissions that are told one by one.
@@ -23,6 +24,7 @@ impl Command {
             Self::ProducerIds { .. } => "producer ids".to_owned(),
             Self::AlterUser(alter) => words_of_user(alter),
             Self::AlterAcls(alter) => words_of_permissions(alter),
+            Self::AlterQuota(alter) => words_of_quotas(alter),
         }
     }
 }
@@ -57,10 +59,19 @@ fn words_of_permissions(alter: &AlterAcls) -> String {
     format!("permissions: {}", words.join(", "))
 }
 
+fn words_of_quotas(alter: &AlterQuota) -> String {
+    let limits = alter.limits.iter().map(|(key, rate)| match rate {
+        Some(rate) => format!("{}={rate}", key.word()),
+        None => format!("removed {}", key.word()),
+    });
+    format!("quotas of {}: {}", alter.entity, limits.collect::<Vec<_>>().join(", "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::access::permissions::{Acl, Kind, Operation};
+    use crate::access::quotas::tests::change;
 
     #[test]
     fn who_reads_the_log_knows_what_has_changed() {
@@ -79,5 +90,8 @@ mod tests {
         assert!(words.ends_with(", and 3 more"), "{words}");
         let alter = AlterUser { name: "ann".to_owned(), is_super: Some(true), ..AlterUser::default() };
         assert_eq!(Command::AlterUser(alter).words(), "user \"ann\" may do everything");
+        let alter = change("user=ann client-id", "producer_byte_rate", Some(1e6)).unwrap();
+        let words = "quotas of user \"ann\" with the default client-id: producer_byte_rate=1000000";
+        assert_eq!(Command::AlterQuota(alter).words(), words);
     }
 }

@@ -14,6 +14,7 @@ mod metadata;
 mod permissions;
 mod produce;
 mod producer;
+mod quotas;
 mod stats;
 mod topics;
 mod users;
@@ -178,6 +179,8 @@ impl ShardHost {
             Some(Api::ListUsers) => self.native_list_users(from, frame),
             Some(Api::AlterAcls) => self.native_alter_acls(from, frame, effects),
             Some(Api::ListAcls) => self.native_list_acls(from, frame),
+            Some(Api::AlterQuota) => self.native_alter_quota(from, frame, effects),
+            Some(Api::ListQuotas) => self.native_list_quotas(from, frame),
             Some(Api::InitProducer) => self.native_init_producer(from, frame, effects),
             Some(
                 api @ (Api::JoinGroup

@@ -39,6 +39,8 @@ const fn need_of(api: Api) -> Need {
             Need::Cluster(Operation::Describe)
         }
         Api::AlterUser | Api::AlterAcls => Need::Cluster(Operation::Alter),
+        Api::ListQuotas => Need::Cluster(Operation::DescribeConfigs),
+        Api::AlterQuota => Need::Cluster(Operation::AlterConfigs),
         Api::Metadata
         | Api::Leaders
         | Api::ListTopics

@@ -18,6 +18,7 @@ use ringmain_wire::native::messages::{
     MetadataResponse, ProducePart, ProduceRequest, ProduceResponse, StatsRequest, TIMESTAMP_END,
     TopicSizesResponse,
 };
+use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::users::AlterUserRequest;
 
 use super::*;
@@ -235,6 +236,12 @@ fn about_the_cluster() -> Vec<Asked> {
         ask(Api::ListAcls),
         cluster(Api::AlterUser, request(Api::AlterUser, &AlterUserRequest::default(), &[]), Operation::Alter),
         cluster(Api::AlterAcls, request(Api::AlterAcls, &AlterAclsRequest::default(), &[]), Operation::Alter),
+        cluster(Api::ListQuotas, request(Api::ListQuotas, &(), &[]), Operation::DescribeConfigs),
+        cluster(
+            Api::AlterQuota,
+            request(Api::AlterQuota, &QuotaEntry::default(), &[]),
+            Operation::AlterConfigs,
+        ),
     ]
 }
 
@@ -272,7 +279,7 @@ fn in_a_trial_nothing_is_refused_and_all_of_it_counted() {
     for (api, request, ..) in about_the_cluster() {
         assert!(!is_refused(&mut node, &request), "{api}");
     }
-    assert_eq!(node.shard(0).audit.refused(), 8);
+    assert_eq!(node.shard(0).audit.refused(), 10);
 }
 
 #[test]

@@ -135,7 +135,11 @@ impl ShardHost {
             },
             Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
             // Who asked knows all the rest of it.
-            Ok(Decided::Valid) if [Api::AlterUser, Api::AlterAcls].map(Api::number).contains(&form.api()) => {
+            Ok(Decided::Valid)
+                if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota]
+                    .map(Api::number)
+                    .contains(&form.api()) =>
+            {
                 form.encode(&())
             }
             Ok(Decided::Valid) => form.encode(&TopicDescription {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{DescribeTopicRequest, MetadataRequest};
 use ringmain_wire::native::permissions::AlterAclsRequest;
+use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::users::AlterUserRequest;
 use ringmain_wire::native::vouching::CheckPasswordRequest;
 
@@ -37,6 +38,10 @@ pub(crate) enum Inquiry {
     Acls,
     /// What is to become of permissions.
     AlterAcls(AlterAclsRequest),
+    /// Which quotas there are.
+    Quotas,
+    /// What is to become of some.
+    AlterQuota(QuotaEntry),
     /// Whether somebody whom the gateway serves knows a password.
     CheckPassword(CheckPasswordRequest),
 }
@@ -53,6 +58,8 @@ impl Inquiry {
             Self::TopicSizes => Api::TopicSizes,
             Self::Acls => Api::ListAcls,
             Self::AlterAcls(_) => Api::AlterAcls,
+            Self::Quotas => Api::ListQuotas,
+            Self::AlterQuota(_) => Api::AlterQuota,
             Self::CheckPassword(_) => Api::CheckPassword,
         }
     }
@@ -103,6 +110,7 @@ impl Inquiries {
                 | Inquiry::Drivers
                 | Inquiry::Users
                 | Inquiry::Acls
+                | Inquiry::Quotas
                 | Inquiry::TopicSizes => {
                     connection.send(api, &(), Vec::new(), deadline, purpose);
                 }
@@ -114,6 +122,9 @@ impl Inquiries {
                     connection.send(api, body, Vec::new(), deadline, purpose);
                 }
                 Inquiry::AlterAcls(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::AlterQuota(body) => {
                     connection.send(api, body, Vec::new(), deadline, purpose);
                 }
                 Inquiry::CheckPassword(body) => {

@@ -15,6 +15,7 @@ mod group;
 mod metrics;
 mod permissions;
 mod producer;
+mod quotas;
 mod receipt;
 mod records;
 mod users;

@@ -128,6 +128,10 @@ pub enum Api {
     CheckPassword = 36,
     /// What topics take on the disks of a node.
     TopicSizes = 37,
+    /// Changes quotas of a user, a client or an address.
+    AlterQuota = 38,
+    /// Lists quotas.
+    ListQuotas = 39,
 }
 
 impl Api {
@@ -171,6 +175,8 @@ impl Api {
         Self::Vouch,
         Self::CheckPassword,
         Self::TopicSizes,
+        Self::AlterQuota,
+        Self::ListQuotas,
     ];
 
     /// The wire form.
@@ -224,6 +230,8 @@ impl Api {
             Self::Vouch => "vouch",
             Self::CheckPassword => "check_password",
             Self::TopicSizes => "topic_sizes",
+            Self::AlterQuota => "alter_quota",
+            Self::ListQuotas => "list_quotas",
         }
     }
 }

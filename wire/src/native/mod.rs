@@ -13,5 +13,6 @@ pub mod latency;
 pub mod leaders;
 pub mod messages;
 pub mod permissions;
+pub mod quotas;
 pub mod users;
 pub mod vouching;

@@ -43,14 +43,14 @@ pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::inquiry::{AskReplicas, Clock, Replicas};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
-    AskGroup, Decide, DecideAcls, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered, ListChange, Outcome,
-    ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
+    AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
+    ListChange, Outcome, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
 };
 use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 6;
+pub const VERSION: u16 = 7;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -66,6 +66,8 @@ pub const KAFKA_TLS_VERSION: u16 = 6;
 
 /// The first that has users and permissions.
 pub const USERS_VERSION: u16 = 6;
+/// The first that has quotas.
+pub const QUOTAS_VERSION: u16 = 7;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -151,6 +153,8 @@ pub enum Kind {
     DecideUser = KINDS_FROM + 29,
     /// What is to become of permissions, for the controller to decide on: [`DecideAcls`]. Answered like [`Decide`](Self::Decide).
     DecideAcls = KINDS_FROM + 30,
+    /// What is to become of quotas, for the controller to decide on: [`DecideQuota`]. Answered like [`Decide`](Self::Decide).
+    DecideQuota = KINDS_FROM + 31,
 }
 
 impl Kind {
@@ -187,6 +191,7 @@ impl Kind {
         Self::ListensTls,
         Self::DecideUser,
         Self::DecideAcls,
+        Self::DecideQuota,
     ];
 
     /// The wire form.
@@ -224,6 +229,7 @@ impl Kind {
             Self::RunsOn => DRIVER_VERSION,
             Self::ListensTls => KAFKA_TLS_VERSION,
             Self::DecideUser | Self::DecideAcls => USERS_VERSION,
+            Self::DecideQuota => QUOTAS_VERSION,
             _ => 1,
         }
     }

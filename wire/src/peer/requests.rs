@@ -5,6 +5,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
 use crate::native::messages::ConfigEntry;
 use crate::native::permissions::AlterAclsRequest;
+use crate::native::quotas::QuotaEntry;
 use crate::native::users::AlterUserRequest;
 
 /// Body of [`Kind::Produce`](super::Kind::Produce); the batch is the payload.
@@ -162,6 +163,15 @@ pub struct DecideAcls {
     pub request: u64,
     /// What is to become of permissions.
     pub acls: AlterAclsRequest,
+}
+
+/// Body of [`Kind::DecideQuota`](super::Kind::DecideQuota): to the controller.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct DecideQuota {
+    /// Numbers it among those of the sender, with those of [`Decide`].
+    pub request: u64,
+    /// What is to become of quotas.
+    pub quota: QuotaEntry,
 }
 
 /// What the controller decides on.

@@ -274,6 +274,8 @@ fn sound_answer(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
         | Api::Login
         | Api::AlterAcls
         | Api::ListAcls
+        | Api::AlterQuota
+        | Api::ListQuotas
         | Api::Vouch
         | Api::CheckPassword
         | Api::TopicSizes

@@ -1,0 +1,155 @@
+//! Whom quotas concern.
+
+use core::fmt;
+use core::net::IpAddr;
+
+use ringmain_wire::native::quotas::QuotaSubject;
+
+/// Longest name in one, in bytes.
+pub(crate) const NAME_BYTES_MAX: usize = 1_024;
+
+/// What somebody is known by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    /// The user that it has logged in as.
+    User,
+    /// What it calls itself.
+    Client,
+    /// Where it comes from.
+    Address,
+}
+
+impl Subject {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::User, Self::Client, Self::Address];
+
+    /// Kafka's word for it.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::User => "user",
+            Self::Client => "client-id",
+            Self::Address => "ip",
+        }
+    }
+
+    /// The inverse.
+    pub fn of_word(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|subject| subject.word() == word)
+    }
+}
+
+/// Which one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Name {
+    /// This one.
+    Is(String),
+    /// Each one that has no quota of its own.
+    Default,
+}
+
+impl Name {
+    /// As protocols have it.
+    pub fn of(text: Option<&str>) -> Self {
+        text.map_or(Self::Default, |text| Self::Is(text.to_owned()))
+    }
+
+    /// The inverse.
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Self::Is(text) => Some(text),
+            Self::Default => None,
+        }
+    }
+}
+
+/// A user, a client id, both, or an address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entity {
+    pub(super) address: Option<Name>,
+    pub(super) user: Option<Name>,
+    pub(super) client: Option<Name>,
+}
+
+impl Entity {
+    /// The one that has these kinds and names.
+    ///
+    /// # Errors
+    /// Why there is none, in Kafka's words where it has some.
+    pub fn parse<'a>(parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> Result<Self, String> {
+        let mut entity = Self::default();
+        for (kind, name) in parts {
+            let subject = Subject::of_word(kind)
+                .ok_or_else(|| format!("Unhandled client quota entity type: {kind:.100}"))?;
+            let place = match subject {
+                Subject::User => &mut entity.user,
+                Subject::Client => &mut entity.client,
+                Subject::Address => &mut entity.address,
+            };
+            if place.replace(checked(subject, name)?).is_some() {
+                return Err(format!("Invalid client quota entity, duplicate entity entry {kind}"));
+            }
+        }
+        match (entity.address.is_some(), entity.user.is_some() || entity.client.is_some()) {
+            (false, false) => Err("Invalid empty client quota entity".to_owned()),
+            (true, true) => Err(
+                "Invalid quota entity combination, IP entity should not be combined with User or ClientId"
+                    .to_owned(),
+            ),
+            _ => Ok(entity),
+        }
+    }
+
+    /// Which one of that kind it names.
+    pub const fn name(&self, subject: Subject) -> Option<&Name> {
+        match subject {
+            Subject::User => self.user.as_ref(),
+            Subject::Client => self.client.as_ref(),
+            Subject::Address => self.address.as_ref(),
+        }
+    }
+
+    /// All that it names.
+    pub fn parts(&self) -> impl Iterator<Item = (Subject, &Name)> {
+        Subject::ALL.into_iter().filter_map(|subject| Some((subject, self.name(subject)?)))
+    }
+
+    /// The same for the native protocol.
+    pub(super) fn subjects(&self) -> Vec<QuotaSubject> {
+        let subject = |(subject, name): (Subject, &Name)| QuotaSubject {
+            kind: subject.word().to_owned(),
+            name: name.text().map(str::to_owned),
+        };
+        self.parts().map(subject).collect()
+    }
+}
+
+/// A name that somebody can have. An address is kept as connections have it, however it was written.
+fn checked(subject: Subject, name: Option<&str>) -> Result<Name, String> {
+    let (kind, Some(name)) = (subject.word(), name) else { return Ok(Name::Default) };
+    if name.is_empty() {
+        return Err(format!("Empty {kind} not supported"));
+    }
+    if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
+        return Err(format!("a {kind} has at most {NAME_BYTES_MAX} bytes, and no control characters"));
+    }
+    if subject != Subject::Address {
+        return Ok(Name::Is(name.to_owned()));
+    }
+    match name.parse::<IpAddr>() {
+        Ok(address) => Ok(Name::Is(address.to_canonical().to_string())),
+        Err(_) => Err(format!("{name:?} is no IP address; names and networks are not taken")),
+    }
+}
+
+impl fmt::Display for Entity {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (place, (subject, name)) in self.parts().enumerate() {
+            out.write_str(if place == 0 { "" } else { " with " })?;
+            match name {
+                Name::Is(name) => write!(out, "{} {name:?}", subject.word())?,
+                Name::Default => write!(out, "the default {}", subject.word())?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! What a quota limits, and to how much.
+
+use core::fmt;
+
+/// What is limited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Key {
+    /// Bytes of produce requests.
+    Produce,
+    /// Bytes of answers to fetches.
+    Consume,
+    /// Partitions that are created or deleted.
+    Mutations,
+    /// New connections of an address.
+    Connections,
+}
+
+/// Kafka's share of the time of its threads. A shard does the work of all its clients together, and knows no such share.
+pub(super) const THREAD_TIME: &str = "request_percentage";
+
+impl Key {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Mutations, Self::Connections];
+
+    /// Kafka's name of it.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Produce => "producer_byte_rate",
+            Self::Consume => "consumer_byte_rate",
+            Self::Mutations => "controller_mutation_rate",
+            Self::Connections => "connection_creation_rate",
+        }
+    }
+
+    /// The inverse.
+    pub fn of_word(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|key| key.word() == word)
+    }
+
+    /// Whether addresses have it, and not users and clients.
+    pub const fn is_of_addresses(self) -> bool {
+        matches!(self, Self::Connections)
+    }
+}
+
+/// So much a second: a finite number above 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Rate(u64);
+
+impl Rate {
+    /// One that a key can have.
+    ///
+    /// # Errors
+    /// Why it cannot, in Kafka's words.
+    pub fn new(key: Key, value: f64) -> Result<Self, String> {
+        let word = key.word();
+        let (most, kind) = match key {
+            Key::Produce | Key::Consume => (2_f64.powi(63), "a LONG"),
+            Key::Mutations => (f64::MAX, "a DOUBLE"),
+            Key::Connections => (f64::from(i32::MAX), "an INT"),
+        };
+        if value.is_nan() || value <= 0.0 {
+            Err(format!("Quota {word} must be greater than 0"))
+        } else if value > most {
+            Err(format!("Proposed value for {word} is too large for {kind}."))
+        } else if key != Key::Mutations && value.fract() > 0.0 {
+            Err(format!("{word} cannot be a fractional value."))
+        } else {
+            Ok(Self(value.to_bits()))
+        }
+    }
+
+    /// As a number.
+    pub const fn get(self) -> f64 {
+        f64::from_bits(self.0)
+    }
+}
+
+impl fmt::Display for Rate {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.get().fmt(out)
+    }
+}

@@ -1,0 +1,70 @@
+use super::*;
+
+/// A change, written as `user=ann client-id` for that user with the default client.
+pub(crate) fn change(entity: &str, key: &str, value: Option<f64>) -> Result<AlterQuota, String> {
+    let parts = entity.split_whitespace();
+    let parts =
+        parts.map(|part| part.split_once('=').map_or((part, None), |(kind, name)| (kind, Some(name))));
+    AlterQuota::new(Entity::parse(parts)?, [(key, value)])
+}
+
+#[test]
+fn the_quota_holds_that_kafka_would_take() {
+    let order = [
+        "user=ann client-id=app",
+        "user=ann client-id",
+        "user=ann",
+        "user client-id=app",
+        "user client-id",
+        "user",
+        "client-id=app",
+        "client-id",
+    ];
+    let mut quotas = Quotas::default();
+    for entity in order.into_iter().chain(["user=bob", "user=ann client-id=other", "client-id=other"]) {
+        quotas.alter(&change(entity, "producer_byte_rate", Some(1.0)).unwrap());
+    }
+    quotas.alter(&change("client-id", "consumer_byte_rate", Some(1.0)).unwrap());
+    assert!(quotas.of_client(Key::Consume, "ann", "app").is_some(), "one key does not hide another");
+    for entity in order {
+        let gone = change(entity, "producer_byte_rate", None).unwrap();
+        assert_eq!(quotas.of_client(Key::Produce, "ann", "app").map(|found| found.0), Some(&gone.entity));
+        quotas.alter(&gone);
+    }
+    assert_eq!((quotas.of_client(Key::Produce, "ann", "app"), quotas.count()), (None, 4));
+}
+
+#[test]
+fn an_address_is_found_however_it_was_written() {
+    let mut quotas = Quotas::default();
+    for (entity, rate) in [("ip=::ffff:10.0.0.1", 1.0), ("ip=0:0:0:0:0:0:0:1", 2.0), ("ip", 3.0)] {
+        quotas.alter(&change(entity, "connection_creation_rate", Some(rate)).unwrap());
+    }
+    let rate = |address: &str| quotas.of_address(address.parse().unwrap()).unwrap().1.to_string();
+    assert_eq!(["10.0.0.1", "::1", "10.0.0.2"].map(rate), ["1", "2", "3"]);
+}
+
+#[test]
+fn what_would_limit_nobody_is_refused() {
+    for (entity, key, value, problem) in [
+        ("", "producer_byte_rate", 1.0, "Invalid empty"),
+        ("group=a", "producer_byte_rate", 1.0, "Unhandled"),
+        ("user=", "producer_byte_rate", 1.0, "Empty user"),
+        ("user=a user=b", "producer_byte_rate", 1.0, "duplicate"),
+        ("user=a ip", "producer_byte_rate", 1.0, "combination"),
+        ("ip=10.0.0.0/8", "connection_creation_rate", 1.0, "no IP address"),
+        ("ip", "producer_byte_rate", 1.0, "Invalid configuration key"),
+        ("user", "connection_creation_rate", 1.0, "Invalid configuration key"),
+        ("user", "request_percentage", 50.0, "not supported"),
+        ("user", "producer_byte_rate", 0.0, "greater than 0"),
+        ("user", "controller_mutation_rate", f64::NAN, "greater than 0"),
+        ("user", "controller_mutation_rate", f64::INFINITY, "too large"),
+        ("user", "consumer_byte_rate", 1.5, "fractional"),
+        ("ip", "connection_creation_rate", 3e9, "too large"),
+    ] {
+        let told = change(entity, key, Some(value)).unwrap_err();
+        assert!(told.contains(problem), "{entity}, {key}: {told}");
+    }
+    assert!(change("user", "controller_mutation_rate", Some(0.5)).is_ok());
+    assert!(change("user", "request_percentage", None).unwrap().limits.is_empty());
+}

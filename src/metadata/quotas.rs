@@ -1,0 +1,59 @@
+//! Decides on quotas.
+
+use ringmain_shard::reason::Reason;
+
+use super::catalog::{Catalog, Change};
+use super::controller::{Decided, Refusal};
+use super::level::Level;
+use crate::access::quotas::{AlterQuota, ENTITIES_MAX};
+
+/// Nodes of an older release would limit nobody.
+pub(crate) fn too_early() -> Refusal {
+    let message = "there can be quotas once every node of the cluster runs this release; `ringmain cluster info` names those that do not";
+    Refusal { reason: Reason::Unsupported, message: message.to_owned() }
+}
+
+/// What is logged for quotas to become as asked for.
+pub(super) fn alter(
+    catalog: &Catalog,
+    mut request: AlterQuota,
+    level: Level,
+) -> Result<(Decided, Option<Change>), Refusal> {
+    if level < Level::QUOTAS {
+        return Err(too_early());
+    }
+    let known = catalog.quotas().get(&request.entity);
+    // Whoever has not heard that it was done asks once more.
+    request.limits.retain(|key, rate| known.and_then(|limits| limits.get(key)) != rate.as_ref());
+    if request.limits.is_empty() {
+        return Ok((Decided::Valid, None));
+    }
+    if known.is_none() && catalog.quotas().count() >= ENTITIES_MAX {
+        let message = format!(
+            "at most {ENTITIES_MAX} users, clients and addresses have quotas; a default takes the place of many"
+        );
+        return Err(Refusal { reason: Reason::InvalidRequest, message });
+    }
+    Ok((Decided::Valid, Some(Change::AlterQuota(request))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::quotas::tests::change;
+
+    #[test]
+    fn a_change_is_logged_once_and_not_before_every_node_reads_it() {
+        let mut catalog = Catalog::default();
+        let request = |value| change("user=ann client-id", "controller_mutation_rate", value).unwrap();
+        assert_eq!(alter(&catalog, request(Some(0.5)), Level::USERS), Err(too_early()));
+        let counts = [None, Some(0.5), Some(0.5), Some(2.0), None, None].map(|value| {
+            let change = alter(&catalog, request(value), Level::QUOTAS).unwrap().1?;
+            assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+            catalog.apply(&change);
+            Some(catalog.quotas().count())
+        });
+        assert_eq!(counts, [None, Some(1), None, Some(1), Some(0), None]);
+        assert_eq!(catalog.level(), Level::QUOTAS);
+    }
+}
