@@ -21,6 +21,7 @@ pub use super::phase::Phase;
 pub use super::protocol::Protocol;
 use super::requester::Requester;
 use super::stages::ProduceTimes;
+use crate::access::quotas::standing::Standing;
 use crate::access::session::Admission;
 
 /// Requests of one connection that may wait for their answers.
@@ -102,6 +103,8 @@ pub struct Connection {
     pub(crate) giving_shards: usize,
     /// How far its client has come with saying who it is.
     pub(crate) admission: Admission,
+    /// How it stands with quotas.
+    pub(crate) standing: Standing,
     /// It has room for a frame, or waits for it.
     has_asked_room: bool,
     /// That frame is dealt with, and what lies here is the next one.
@@ -134,6 +137,7 @@ impl Connection {
             records_bytes_max: FIRST_RECORDS_BYTES,
             giving_shards: usize::MAX,
             admission: Admission::default(),
+            standing: Standing::default(),
             has_asked_room: false,
             has_next_frame: false,
             close_asked: false,
@@ -164,6 +168,7 @@ impl Connection {
     pub fn has_credit(&self) -> bool {
         self.phase != Phase::Closing
             && self.long_request.is_none()
+            && self.standing.muted_until.is_none()
             && self.answers.len() < ANSWERS_MAX
             && self.due_bytes < ANSWER_BYTES_MAX
     }

@@ -29,7 +29,9 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let id = client.connection;
-        if self.life == Life::Serving {
+        if self.life == Life::Serving
+            && let Some(wait) = self.admit_connection(now, &client)
+        {
             let frame_bytes_max = protocol.frame_bytes_max(self.identity.frame_bytes_max);
             let is_stranger = self.login_desk.meet(now, &mut client);
             let mut connection = Connection::new(client, protocol, frame_bytes_max);
@@ -37,6 +39,7 @@ impl ShardHost {
                 connection.demand_login();
             }
             self.connections.insert(id, connection);
+            self.mute(now, id, wait);
             self.touched.push(id);
         } else {
             effects.push(Effect::Close { connection: id });

@@ -7,6 +7,7 @@ use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, Partit
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
 use super::post::{LETTERS_MAX, Letter};
+use crate::access::quotas::meters::Used;
 use crate::data::fetch_post::FetchPost;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetWanted, ProducedPart};
@@ -20,8 +21,8 @@ pub const PRODUCES_MAX: usize = 256;
 /// The same of requests that need no room, fetches apart: batches that wait do not hold them up.
 pub const REQUESTS_MAX: usize = 128;
 
-/// Kinds of letters: about fetches, groups and metadata.
-const LETTER_KINDS: usize = 3;
+/// Kinds of letters: about fetches, groups, metadata and quotas.
+const LETTER_KINDS: usize = 4;
 /// Messages of which one is on its way at a time: `Applied`, `FormerLogsSettled` and `Drained`.
 const SINGLE_KINDS: usize = 3;
 
@@ -170,6 +171,11 @@ pub enum Mail {
     Groups {
         /// All of them.
         letter: Letter<GroupPost>,
+    },
+    /// What I have served of quotas.
+    Quotas {
+        /// All of it.
+        letter: Letter<Used>,
     },
     /// To shard 0: nothing here rests on logs of former starts any more. Sent once.
     FormerLogsSettled,

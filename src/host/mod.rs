@@ -22,6 +22,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod links;
 pub(crate) mod logins;
 pub(crate) mod long_answers;
+pub(crate) mod mutations;
 pub(crate) mod peers;
 pub(crate) mod permissions;
 pub(crate) mod phase;
@@ -34,6 +35,7 @@ pub(crate) mod slow_clients;
 pub(crate) mod stages;
 pub(crate) mod stats;
 pub(crate) mod surroundings;
+pub(crate) mod throttling;
 pub(crate) mod truncation;
 pub(crate) mod turns;
 
@@ -92,6 +94,7 @@ use requests::{Asker, Requests, Waiting};
 use slow_clients::SlowClients;
 use stages::Stages;
 use surroundings::EncryptionTold;
+use throttling::Throttling;
 pub use truncation::Truncated;
 use turns::Turns;
 
@@ -172,6 +175,7 @@ pub struct ShardHost {
     pub(crate) lookings: Lookings,
     pub(crate) login_desk: LoginDesk,
     pub(crate) audit: Audit,
+    pub(crate) throttling: Throttling,
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
     pub(crate) refused_transactions: RefusedTransactions,
@@ -232,6 +236,7 @@ impl ShardHost {
             lookings: Lookings::default(),
             login_desk: LoginDesk::default(),
             audit: Audit::default(),
+            throttling: Throttling::new(identity.shards),
             life: Life::Serving,
             kafka: KafkaSettings::default(),
             refused_transactions: RefusedTransactions::default(),
@@ -325,6 +330,7 @@ impl ShardHost {
             Mail::Metadata { letter } => self.handle_metadata_post(now.mono, from, letter, effects),
             Mail::Applied => self.handle_applied(effects),
             Mail::Groups { letter } => self.handle_group_post(now, from, letter, effects),
+            Mail::Quotas { letter } => self.throttling.handle_post(now.mono, from, letter),
             Mail::FormerLogsSettled => self.handle_shard_settled(effects),
             Mail::Drained => self.peers.handle_drained(from),
         }
@@ -412,6 +418,7 @@ impl ShardHost {
         self.congestion.forget(id);
         self.portions.forget(id);
         self.seeking.forget(id);
+        self.throttling.forget(id, connection.standing.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
         let queued: Vec<_> =
             connection.unsent_answers().map(|segment| (segment.owner, segment.bytes)).collect();
@@ -498,6 +505,7 @@ impl Host for ShardHost {
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
         self.poll_listings(now.mono);
+        self.unmute(now.mono);
         self.resume_connections(now, effects);
         self.resume_producers(now, effects);
         while let Some(request) = self.requests.pop_due(now.mono) {
@@ -539,6 +547,7 @@ impl Host for ShardHost {
         self.poll_links(now.mono, effects);
         self.poll_metadata_post(effects);
         self.poll_fetch_post(effects);
+        self.poll_quota_post(now.mono, effects);
         self.stages.finish_turn();
     }
 
@@ -562,6 +571,7 @@ impl Host for ShardHost {
             self.leaving.deadline(),
             self.lookings.deadline(),
             self.login_desk.deadline(),
+            self.throttling.deadline(self.catalog.quotas()),
             self.controller.as_ref().and_then(Controller::deadline),
             self.turns.deadline(),
             former_logs.and_then(FormerLogRemoval::deadline),

@@ -11,6 +11,7 @@ use super::mail::Question;
 use super::permissions::Judge;
 use super::stages::ProduceTimes;
 use super::stats::ShardReports;
+use crate::access::quotas::Key;
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
@@ -99,7 +100,7 @@ impl ShardHost {
     pub(crate) fn answer_produced(&mut self, reply: Reply, parts: Vec<ProducedPart>, times: ProduceTimes) {
         let bytes = match reply.form {
             Form::Native(form) => form.produced(parts),
-            Form::Kafka(form) => form.produced(parts),
+            Form::Kafka(form) => form.produced(parts, self.throttle_time_ms(reply.key.connection)),
         };
         self.answer_timed(reply.key, bytes, Some(times));
     }
@@ -110,6 +111,10 @@ impl ShardHost {
             Form::Native(form) => form.fetched(parts),
             Form::Kafka(form) => form.fetched(parts),
         };
+        if self.has_quotas() {
+            let bytes = segments.iter().map(|segment| segment.bytes.len()).sum();
+            self.charge(self.stages.event_began(), reply.key.connection, Key::Consume, bytes);
+        }
         self.answer(reply.key, segments);
     }
 

@@ -46,6 +46,11 @@ impl Stages {
         self.turn_began.get_or_insert(now);
     }
 
+    /// The time of what is being dealt with.
+    pub(crate) fn event_began(&self) -> Mono {
+        self.event_began
+    }
+
     /// By when everything was there that this turn deals with; `now` if it has only just begun.
     pub(crate) fn turn_began(&self, now: Mono) -> Mono {
         self.turn_began.unwrap_or(now)

@@ -164,6 +164,7 @@ impl ShardHost {
             self.lending.memory(),
             self.groups.memory(),
             self.congestion.memory(),
+            self.throttling.memory(),
         ];
         let distant = self.cluster.as_ref().map(|cluster| cluster.distant.memory());
         let owners = self.store.memory().into_iter().chain(owners).chain(distant);
@@ -225,6 +226,8 @@ impl ShardHost {
             ("connections_cut_off_total", self.slow_clients.cut_off()),
             ("logins_failed_total", self.login_desk.failed()),
             ("requests_refused_total", self.audit.refused()),
+            ("throttled_total", self.throttling.throttled()),
+            ("throttled_ms", self.throttling.waited_ms()),
             ("groups", self.groups.count() as u64),
             ("storage_faults_total", self.faults.met()),
             ("fetches_held_back_total", self.lending.waits()),

@@ -108,10 +108,21 @@ impl TestNode {
         listener: Listener,
         encryption: Option<Encryption>,
     ) -> ConnectionId {
-        let connection = ConnectionId { slot: self.next_slot, generation: u32::try_from(shard).unwrap() };
-        self.next_slot += 1;
         let ends =
             Ends { local: "127.0.0.1:9092".parse().unwrap(), remote: "127.0.0.1:40000".parse().unwrap() };
+        self.accept_at(shard, listener, ends, encryption)
+    }
+
+    /// The same between these addresses.
+    pub(crate) fn accept_at(
+        &mut self,
+        shard: usize,
+        listener: Listener,
+        ends: Ends,
+        encryption: Option<Encryption>,
+    ) -> ConnectionId {
+        let connection = ConnectionId { slot: self.next_slot, generation: u32::try_from(shard).unwrap() };
+        self.next_slot += 1;
         self.queued.push_back(QueuedEvent {
             shard,
             event: Event::Accepted { connection, listener, ends: Some(ends), encryption },

@@ -19,6 +19,9 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::metadata::controller::{AddPartitions, Command, Decision, PARTITIONS_MAX};
 
+/// From this version on clients understand that their quota is used up (KIP-599).
+const VERSION_OF_QUOTAS: i16 = 3;
+
 /// Topics that are to have more partitions, in the order of the request.
 #[derive(Debug)]
 pub(super) struct Raising {
@@ -49,14 +52,17 @@ impl ShardHost {
         // One that stands there twice is answered once.
         let mut answered = BTreeSet::new();
         let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
-        let raising = Raising { topics: topics.map(wanted).collect(), validate_only };
-        let command = |(name, wanted): &(String, Result<u32, _>)| {
-            let partitions = *wanted.as_ref().ok()?;
-            Some(Command::AddPartitions(AddPartitions { name: name.clone(), partitions }))
+        let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };
+        let mut mutations =
+            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+        let command = |(name, wanted): &mut (String, Result<u32, _>)| {
+            let command =
+                |partitions| Command::AddPartitions(AddPartitions { name: name.clone(), partitions });
+            self.admit_topic(&mut mutations, wanted, command)
         };
-        let commands = raising.topics.iter().filter(|_| !validate_only).filter_map(command).collect();
+        let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
         let form = asked.keep(Kept::CreatePartitions(raising));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
     }
 
     fn partitions_wanted(&self, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {

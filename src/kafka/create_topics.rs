@@ -34,6 +34,9 @@ const TOPICS_MAX: usize = 10_000;
 /// What it costs to tell the settings of one.
 const TOPIC_STEPS: usize = 8;
 
+/// From this version on clients understand that their quota is used up (KIP-599).
+const VERSION_OF_QUOTAS: i16 = 6;
+
 /// Topics that are being created, in the order of the request.
 #[derive(Debug)]
 pub(super) struct Creating {
@@ -68,11 +71,14 @@ impl ShardHost {
         // One that stands there twice is answered once.
         let mut answered = BTreeSet::new();
         let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
-        let creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
-        let commands = creating.topics.iter().filter_map(|(_, wanted)| wanted.as_ref().ok());
-        let commands = commands.map(|wanted| Command::Create(wanted.clone())).collect();
+        let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
+        let mut mutations =
+            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+        let wanted = creating.topics.iter_mut().map(|(_, wanted)| wanted);
+        let commands =
+            wanted.filter_map(|wanted| self.admit_topic(&mut mutations, wanted, Command::Create)).collect();
         let form = asked.keep(Kept::CreateTopics(creating));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
     }
 
     fn topic_wanted(&self, topic: &CreatableTopic<'_>, validate_only: bool) -> Result<CreateTopic, Refused> {
@@ -209,8 +215,9 @@ impl LongList for Told {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> CreateTopicsResponse<'a> {
-        CreateTopicsResponse { topics: Elements::Written(told), ..Default::default() }
+    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> CreateTopicsResponse<'a> {
+        let throttle_time_ms = host.throttle_time_ms(self.from.connection);
+        CreateTopicsResponse { topics: Elements::Written(told), throttle_time_ms }
     }
 }
 

@@ -19,6 +19,9 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::metadata::controller::{Command, Decision, DeleteTopic};
 
+/// From this version on clients understand that their quota is used up (KIP-599).
+const VERSION_OF_QUOTAS: i16 = 5;
+
 /// Topics that are being deleted, in the order of the request.
 #[derive(Debug)]
 pub(super) struct Deleting(Vec<Named>);
@@ -47,11 +50,14 @@ impl ShardHost {
         let mut answered = BTreeSet::new();
         let topics = topics.iter().filter(|topic| !is_named(topic) || answered.insert(*topic));
         let wanted = topics.map(|topic| self.topic_to_delete(asked, topic, twice.contains(topic)));
-        let deleting = Deleting(wanted.collect());
-        let wanted = deleting.0.iter().filter_map(|topic| topic.wanted.as_ref().ok().cloned());
-        let commands = wanted.map(Command::Delete).collect();
+        let mut deleting = Deleting(wanted.collect());
+        let mut mutations =
+            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+        let wanted = deleting.0.iter_mut().map(|topic| &mut topic.wanted);
+        let commands =
+            wanted.filter_map(|wanted| self.admit_topic(&mut mutations, wanted, Command::Delete)).collect();
         let form = asked.keep(Kept::DeleteTopics(deleting));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
     }
 
     fn topic_to_delete(

@@ -6,6 +6,8 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use crate::access::permissions::Kind;
 use crate::host::ShardHost;
+use crate::host::mutations::Mutations;
+use crate::metadata::controller::Command;
 
 /// The code that makes a client do what the reason calls for.
 pub(super) const fn code_of(reason: Reason) -> KafkaError {
@@ -64,6 +66,11 @@ impl Refused {
         Self { code, message: message.into() }
     }
 
+    /// The client has created or deleted more partitions than its quota gives.
+    pub(super) fn throttled() -> Self {
+        Self::new(KafkaError::ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
+    }
+
     /// The client may not do that with a thing of that kind.
     pub(super) fn denied(kind: Kind) -> Self {
         match kind {
@@ -75,6 +82,21 @@ impl Refused {
 }
 
 impl ShardHost {
+    /// The command for what is wanted of a topic, unless that is refused: already, or now for its client's quota.
+    pub(super) fn admit_topic<T: Clone>(
+        &self,
+        mutations: &mut Mutations,
+        wanted: &mut Result<T, Refused>,
+        command: impl FnOnce(T) -> Command,
+    ) -> Option<Command> {
+        let command = command(wanted.as_ref().ok()?.clone());
+        if mutations.admit(&self.catalog, &command) {
+            return Some(command);
+        }
+        *wanted = Err(Refused::throttled());
+        None
+    }
+
     /// Why a topic is not changed: not because it is not known here, where the controller may know it. Clients look for that one then.
     pub(super) fn unless_known_elsewhere(&self, refused: Refused) -> Refused {
         let is_unknown =

@@ -41,6 +41,10 @@ impl ShardHost {
             let error_code = KafkaError::FetchSessionIdNotFound;
             return Ok(self.respond(asked, &FetchResponse { error_code, ..Default::default() }));
         }
+        let Some(quota_bytes) = self.admit_fetch(asked.now.mono, asked.from.connection) else {
+            let throttle_time_ms = self.throttle_time_ms(asked.from.connection);
+            return Ok(self.respond(asked, &FetchResponse { throttle_time_ms, ..Default::default() }));
+        };
         let of = |topic: &FetchTopic<'_>| {
             let partitions = topic.partitions.iter().map(|part| part.partition).collect();
             if asked.header.version >= VERSION_WITH_IDS {
@@ -69,7 +73,7 @@ impl ShardHost {
         let wanted = FetchRequest {
             wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
-            bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
+            bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(quota_bytes),
             parts,
         };
         let committed_only = request.isolation_level == READ_COMMITTED;

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::Response;
+use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
+use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
 
 use super::brokers::Brokers;
 use super::create_partitions::Raising;
@@ -110,9 +112,9 @@ impl Form {
         core::mem::replace(&mut self.kept, Kept::Nothing)
     }
 
-    pub(crate) fn produced(self, parts: Vec<ProducedPart>) -> Bytes {
+    pub(crate) fn produced(self, parts: Vec<ProducedPart>, throttle_time_ms: i32) -> Bytes {
         let Kept::Produce(topics) = &self.kept else { unreachable!("batches are settled for a produce") };
-        self.encode(&topics.produced(parts))
+        self.encode(&topics.produced(parts, throttle_time_ms))
     }
 
     pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
@@ -177,9 +179,14 @@ impl ShardHost {
             kept => kept,
         };
         let form = Form { version, correlation_id, kept };
+        let throttle_time_ms = self.throttle_time_ms(key.connection);
         let bytes = match &form.kept {
-            Kept::DeleteTopics(deleting) => form.encode(&deleting.response(decisions)),
-            Kept::CreatePartitions(raising) => form.encode(&raising.response(decisions)),
+            Kept::DeleteTopics(deleting) => {
+                form.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
+            }
+            Kept::CreatePartitions(raising) => {
+                form.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
+            }
             Kept::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
             Kept::IncrementalAlterConfigs(changing) => {
                 form.encode(&incremental_alter_configs::response(changing, decisions))

@@ -84,9 +84,15 @@ impl ShardHost {
             let (name, replication_factor) = (name.clone(), 0);
             Command::Create(CreateTopic { name, partitions, replication_factor, ..Default::default() })
         };
-        let commands = wanted.created.iter().map(create).collect();
+        let mut mutations = self.mutations(asked.now.mono, asked.from, false);
+        let commands = wanted
+            .created
+            .iter()
+            .map(create)
+            .filter(|create| mutations.admit(&self.catalog, create))
+            .collect();
         let form = asked.keep(Kept::Metadata(Box::new(wanted)));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
     }
 
     /// Takes out those that a client may not know of.

@@ -49,6 +49,8 @@ mod offset_for_leader_epoch;
 mod old_topics_tests;
 mod portions;
 mod produce;
+#[cfg(test)]
+mod quota_tests;
 mod registry;
 mod sasl;
 mod settings;
@@ -217,6 +219,9 @@ impl ShardHost {
             return Ok(Flow::Wait);
         }
         let row = registry::find(header.api).ok_or(Closing::NotServed)?;
+        if self.has_quotas() {
+            self.name_client(from.connection, &header.client_id);
+        }
         let asked = Asked { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
         if !row.versions.contains(&asked.header.version) {
             return self.refuse_version(&asked, row);

@@ -144,6 +144,7 @@ impl ShardHost {
                 return Flow::Wait;
             }
         }
+        self.charge_produced(asked.now.mono, id, asked.body.len());
         self.answer_portions(asked.now.mono, id);
         Flow::Next
     }
@@ -162,7 +163,8 @@ impl ShardHost {
             }
             return;
         };
-        let bytes = topics.produced(results).encode(correlation_id, version).into_bytes();
+        let bytes =
+            topics.produced(results, self.throttle_time_ms(id)).encode(correlation_id, version).into_bytes();
         if let Some(connection) = self.connections.get(&id) {
             let times = ProduceTimes { arrived: connection.arrived(), settled: now };
             self.answer_timed(key, bytes, Some(times));

@@ -46,7 +46,7 @@ impl ShardHost {
             _ => {
                 (0..topics.partitions())
                     .for_each(|place| topics.refuse(place, KafkaError::InvalidRequiredAcks));
-                return Ok(self.respond(asked, &topics.produced([])));
+                return Ok(self.answer_refused(asked, Acks::All, &topics));
             }
         };
         topics.refuse_unknown(code_of(self.why_unknown()));
@@ -70,6 +70,9 @@ impl ShardHost {
         let has_refused = parts.len() < topics.partitions();
         let form = asked.keep(Kept::Produce(topics));
         let flow = self.produce(asked.now, asked.from, Some(form), acks, parts.into_iter(), effects);
+        if flow == Flow::Next {
+            self.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
+        }
         if flow == Flow::Next && acks == Acks::None && has_refused {
             self.close_for_refused(asked.from.connection);
         }
@@ -94,8 +97,9 @@ impl ShardHost {
     fn answer_refused(&mut self, asked: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
         // Another node may lead its partitions since it began to wait for room.
         self.congestion.forget(asked.from.connection);
+        self.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
         if acks != Acks::None {
-            return self.respond(asked, &topics.produced([]));
+            return self.respond(asked, &topics.produced([], self.throttle_time_ms(asked.from.connection)));
         }
         if topics.partitions() > 0 {
             self.close_for_refused(asked.from.connection);
@@ -139,6 +143,7 @@ impl Topics {
     pub(super) fn produced<'a>(
         &'a self,
         parts: impl IntoIterator<Item = ProducedPart>,
+        throttle_time_ms: i32,
     ) -> ProduceResponse<'a> {
         let partition = |_: &Topic, index, part: Result<ProducedPart, PartRefused>| {
             let part = match part {
@@ -188,7 +193,7 @@ impl Topics {
         ProduceResponse {
             responses: self.answers(parts, partition, topic),
             node_endpoints: self.leaders().map(endpoint).collect(),
-            ..Default::default()
+            throttle_time_ms,
         }
     }
 }

@@ -38,6 +38,7 @@ impl ShardHost {
             self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
             return Flow::Next;
         }
+        let Some(quota_bytes) = self.admit_fetch(now, from.connection) else { return Flow::Wait };
         let parts = request.parts.into_iter().map(|part| FetchPart {
             partition: PartitionId::new(part.topic, part.partition),
             offset: part.offset,
@@ -48,7 +49,7 @@ impl ShardHost {
         let request = FetchRequest {
             wait_max: Duration::from_millis(u64::from(request.wait_ms_max)),
             bytes_min: request.bytes_min as usize,
-            bytes_max: request.bytes_max as usize,
+            bytes_max: quota_bytes.min(request.bytes_max as usize),
             parts: parts.collect(),
         };
         self.fetch(now, from, Form::of(frame).into(), request, effects)

@@ -40,7 +40,7 @@ impl ShardHost {
 
     pub(super) fn native_hello(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
         let Some(request) = self.decode::<HelloRequest>(from, frame) else { return Flow::Next };
-        let HelloRequest { version_min, version_max, .. } = request;
+        let HelloRequest { version_min, version_max, client_name, client_version } = request;
         if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {
             let problem = format!(
                 "the client speaks protocol versions {version_min} to {version_max}, this broker {PROTOCOL_VERSION}"
@@ -67,6 +67,9 @@ impl ShardHost {
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         self.connections.entry(from.connection).and_modify(Connection::greet);
+        // Its quota outlasts an upgrade.
+        let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
+        self.name_client(from.connection, name.unwrap_or(&client_name));
         self.reply(from, frame, &response)
     }
 }

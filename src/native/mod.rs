@@ -167,11 +167,11 @@ impl ShardHost {
             Some(Api::ListTopics) => self.native_list_topics(from, frame),
             Some(Api::DescribeTopic) => self.native_describe_topic(from, frame),
             Some(Api::CreateTopic | Api::CreateTopicWithReplicas) => {
-                self.native_create_topic(from, frame, effects)
+                self.native_create_topic(now.mono, from, frame, effects)
             }
             Some(Api::AlterTopic) => self.native_alter_topic(from, frame, effects),
-            Some(Api::AddPartitions) => self.native_add_partitions(from, frame, effects),
-            Some(Api::DeleteTopic) => self.native_delete_topic(from, frame, effects),
+            Some(Api::AddPartitions) => self.native_add_partitions(now.mono, from, frame, effects),
+            Some(Api::DeleteTopic) => self.native_delete_topic(now.mono, from, frame, effects),
             Some(Api::Login) => self.native_login(now.mono, from, frame),
             Some(Api::Vouch) => self.native_vouch(now.mono, from, frame),
             Some(Api::CheckPassword) => self.native_check_password(now.mono, from, frame, effects),

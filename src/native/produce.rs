@@ -50,7 +50,11 @@ impl ShardHost {
             let partition = PartitionId::new(TopicId(part.topic.0), index);
             Some(ProducePart { partition, order: Order::ByClient, batch })
         });
-        self.produce(now, from, Some(Form::of(frame).into()), acks, parts, effects)
+        let flow = self.produce(now, from, Some(Form::of(frame).into()), acks, parts, effects);
+        if flow == Flow::Next {
+            self.charge_produced(now.mono, from.connection, frame.body.len() + frame.payload.len());
+        }
+        flow
     }
 }
 

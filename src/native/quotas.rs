@@ -68,3 +68,91 @@ impl LongAnswer for Told {
         self.quotas.len() * size_of::<QuotaEntry>()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_wire::batch::{BatchBuilder, Codec};
+    use ringmain_wire::ids::{LeaderEpoch, TimestampMs};
+    use ringmain_wire::native::frame::{self, Api, PROTOCOL_VERSION};
+    use ringmain_wire::native::messages::{
+        CreateTopicRequest, FetchPart, FetchRequest, HelloRequest, ProducePart, ProduceRequest,
+    };
+
+    use super::*;
+    use crate::access::quotas::tests::change;
+    use crate::host::testing::{TestNode, request};
+
+    /// The error of the answer, if there is an answer.
+    fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
+        let sent = node.take_sent(connection);
+        ErrorCode::from_number(frame::split(&sent, u32::MAX).unwrap()?.0.header.error)
+    }
+
+    /// A node with a topic, and a client that has this quota and has created it.
+    fn limited(key: &str, rate: f64) -> (TestNode, ConnectionId) {
+        let mut node = TestNode::new(2, |host| host);
+        let connection = node.connect(1, Listener::Native);
+        let hello = HelloRequest {
+            version_min: PROTOCOL_VERSION,
+            version_max: PROTOCOL_VERSION,
+            client_name: "app/1.2".to_owned(),
+            client_version: "1.2".to_owned(),
+        };
+        let quota = change("client-id=app", key, Some(rate)).unwrap().request();
+        for bytes in [
+            request(Api::Hello, &hello, &[]),
+            request(Api::AlterQuota, &quota, &[]),
+            request(Api::CreateTopic, &CreateTopicRequest::new("orders", 12), &[]),
+        ] {
+            node.send(connection, &bytes);
+            assert_eq!(answer(&mut node, connection), Some(ErrorCode::None));
+        }
+        (node, connection)
+    }
+
+    #[test]
+    fn who_has_taken_too_many_bytes_waits_for_the_next_answer() {
+        for key in ["producer_byte_rate", "consumer_byte_rate"] {
+            let (mut node, connection) = limited(key, 1_000.0);
+            let topic = node.shard(0).catalog().by_name("orders").unwrap().id;
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.append(TimestampMs(5), None, Some(&[7; 5_000]), &[]);
+            let batch = builder.finish().unwrap();
+            let part =
+                ProducePart { topic, length: u32::try_from(batch.len()).unwrap(), ..ProducePart::default() };
+            let produce = ProduceRequest { acks: -1, parts: vec![part], ..ProduceRequest::default() };
+            let part = FetchPart {
+                topic,
+                bytes_max: 1 << 20,
+                leader_epoch: LeaderEpoch(-1),
+                ..FetchPart::default()
+            };
+            let fetch = FetchRequest { bytes_max: 1 << 20, parts: vec![part], ..FetchRequest::default() };
+            let mut asked = vec![request(Api::Produce, &produce, &batch)];
+            asked.extend((key == "consumer_byte_rate").then(|| request(Api::Fetch, &fetch, &[])));
+            for bytes in &asked {
+                node.send(connection, bytes);
+                assert_eq!(answer(&mut node, connection), Some(ErrorCode::None), "{key}");
+            }
+            node.send(connection, asked.last().unwrap());
+            let answers = [4, 1].map(|seconds| {
+                node.pass(Duration::from_secs(seconds));
+                answer(&mut node, connection)
+            });
+            assert_eq!(answers, [None, Some(ErrorCode::None)], "{key}");
+        }
+    }
+
+    #[test]
+    fn who_has_created_too_many_partitions_is_to_ask_again_later() {
+        let (mut node, connection) = limited("controller_mutation_rate", 1.0);
+        for expected in [ErrorCode::OverBudget, ErrorCode::None] {
+            node.send(connection, &request(Api::CreateTopic, &CreateTopicRequest::new("more", 1), &[]));
+            assert_eq!(answer(&mut node, connection), Some(expected));
+            node.pass(Duration::from_secs(1));
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::messages::{
@@ -58,6 +59,7 @@ impl ShardHost {
 
     pub(super) fn native_create_topic(
         &mut self,
+        now: Mono,
         from: &Requester,
         frame: &Frame<'_>,
         effects: &mut Effects<Mail>,
@@ -76,7 +78,7 @@ impl ShardHost {
             configs: request.configs,
             validate_only: request.validate_only,
         });
-        self.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
+        self.change_partitions(now, from, frame, command, effects)
     }
 
     pub(super) fn native_alter_topic(
@@ -96,6 +98,7 @@ impl ShardHost {
 
     pub(super) fn native_add_partitions(
         &mut self,
+        now: Mono,
         from: &Requester,
         frame: &Frame<'_>,
         effects: &mut Effects<Mail>,
@@ -106,11 +109,12 @@ impl ShardHost {
         }
         let command =
             Command::AddPartitions(AddPartitions { name: request.name, partitions: request.partitions });
-        self.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
+        self.change_partitions(now, from, frame, command, effects)
     }
 
     pub(super) fn native_delete_topic(
         &mut self,
+        now: Mono,
         from: &Requester,
         frame: &Frame<'_>,
         effects: &mut Effects<Mail>,
@@ -120,7 +124,32 @@ impl ShardHost {
             return Flow::Next;
         }
         let command = Command::Delete(DeleteTopic { name: request.name, id: None });
-        self.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
+        self.change_partitions(now, from, frame, command, effects)
+    }
+
+    /// Asks the controller, if the client's quota has room for that.
+    fn change_partitions(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+        command: Command,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let mut mutations = self.mutations(now, from, true);
+        if mutations.admit(&self.catalog, &command) {
+            return self.ask_for_mutations(
+                from,
+                Form::of(frame).into(),
+                [command].into(),
+                &mutations,
+                effects,
+            );
+        }
+        self.throttling.note_refused();
+        let problem = "the quota for creating and deleting partitions is used up; try again later, and see `ringmain quota list`";
+        self.refuse(from, frame.header.api, frame.header.correlation, code_of(Reason::OverBudget), problem);
+        Flow::Next
     }
 
     /// The answer to a request that asked for one decision, as they all do.

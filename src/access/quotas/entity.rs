@@ -114,7 +114,7 @@ impl Entity {
     }
 
     /// The same for the native protocol.
-    pub(super) fn subjects(&self) -> Vec<QuotaSubject> {
+    pub(crate) fn subjects(&self) -> Vec<QuotaSubject> {
         let subject = |(subject, name): (Subject, &Name)| QuotaSubject {
             kind: subject.word().to_owned(),
             name: name.text().map(str::to_owned),

@@ -1,5 +1,8 @@
 //! Quotas: how much users, clients and addresses may take of each node. Which one holds for somebody is decided in Kafka's way.
 
+pub(crate) mod meters;
+pub(crate) mod standing;
+
 mod entity;
 mod limit;
 

@@ -21,6 +21,8 @@ const NUMBERS: &[(&str, &str, &str)] = &[
         "requests_refused_total",
         "What clients were not permitted, or would not have been in a trial of permissions.",
     ),
+    ("throttled_total", "throttled_total", "Requests and new connections that were above a quota."),
+    ("throttled_ms", "throttled_seconds_total", "How long connections were to wait for quotas, added up."),
     ("storage_faults_total", "storage_faults_total", "Disk errors that the broker survived."),
     (
         "fetches_held_back_total",

@@ -1,0 +1,208 @@
+//! What has been used of quotas. Each shard has its own meters, and tells the others what it has added: so all of them show what the whole
+//! node has served, but for the last moments.
+
+use core::hash::{Hash, Hasher};
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::hash::DefaultHasher;
+
+use ringmain_shard::time::Mono;
+
+use super::{Entity, Key, Rate};
+
+/// Meters of single users, clients and addresses. Beyond that, all newcomers with the same quota share one.
+const METERS_MAX: usize = 16_384;
+/// Longest that anybody has to wait. Nobody notices that a client has gone while its connection is not read.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+/// How often other shards are told, at most.
+const TOLD_EVERY: Duration = Duration::from_millis(20);
+/// How often meters are dropped that have run back, at most.
+const SWEPT_EVERY: Duration = Duration::from_secs(1);
+
+/// A quota, and the meter of those who share it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Account {
+    /// Made of the names, which may be long, and of the quota: who gets another one begins anew.
+    meter: u64,
+    key: Key,
+    rate: Rate,
+}
+
+impl Account {
+    /// Those share a quota who have the same of the names that its entity speaks of. `seed` is the same on all shards, and no client knows it.
+    pub(crate) fn new(seed: u64, key: Key, (entity, rate): (&Entity, Rate), names: [&str; 3]) -> Self {
+        let [user, client, address] = names;
+        let shared = [(&entity.user, user), (&entity.client, client), (&entity.address, address)];
+        let shared = shared.map(|(named, name)| named.is_some().then_some(name));
+        Self { meter: digest((seed, key, rate, shared)), key, rate }
+    }
+
+    /// So much a second.
+    pub(crate) const fn rate(&self) -> f64 {
+        self.rate.get()
+    }
+
+    /// The time for which the quota gives so much.
+    pub(crate) fn cost(&self, amount: usize) -> Duration {
+        let amount = f64::from(u32::try_from(amount).unwrap_or(u32::MAX));
+        Duration::try_from_secs_f64(amount / self.rate.get()).unwrap_or(Duration::MAX)
+    }
+
+    /// Who has used nothing for a while may take at once what the quota gives for so long.
+    pub(crate) const fn burst(&self) -> Duration {
+        match self.key {
+            Key::Produce | Key::Consume | Key::Connections => Duration::from_secs(1),
+            // As with Kafka: topics are made many at a time, and seldom.
+            Key::Mutations => Duration::from_secs(11),
+        }
+    }
+}
+
+fn digest(of: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    of.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// What one shard has served of a quota since it has told last.
+#[derive(Clone, Copy, Debug)]
+pub struct Used {
+    account: Account,
+    cost: Duration,
+}
+
+/// The meters of one shard. View: node.
+#[derive(Debug, Default)]
+pub(crate) struct Meters {
+    /// When each is back at nothing.
+    paid_at: BTreeMap<u64, Mono>,
+    untold: BTreeMap<u64, Used>,
+    tell_at: Mono,
+    sweep_at: Mono,
+}
+
+impl Meters {
+    /// The most that their entries take, in bytes, without the meters that are shared beyond that.
+    pub(crate) const BYTES_MAX: usize = METERS_MAX * (size_of::<(u64, Mono)>() + size_of::<(u64, Used)>());
+
+    /// What their entries take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.paid_at.len() * size_of::<(u64, Mono)>() + self.untold.len() * size_of::<(u64, Used)>()
+    }
+
+    /// How long the quota takes to give all that was used of it.
+    pub(crate) fn owed(&self, now: Mono, account: Account) -> Duration {
+        self.paid_at.get(&self.meter_of(account)).map_or(Duration::ZERO, |paid_at| paid_at.since(now))
+    }
+
+    /// How long those have to wait who share it.
+    pub(crate) fn wait(&self, now: Mono, account: Account) -> Duration {
+        self.owed(now, account).saturating_sub(account.burst())
+    }
+
+    /// So much was served here. Gives the wait that there is now.
+    pub(crate) fn charge(&mut self, now: Mono, account: Account, amount: usize) -> Duration {
+        let cost = account.cost(amount);
+        let account = Account { meter: self.add(now, Used { account, cost }), ..account };
+        let untold = self.untold.entry(account.meter).or_insert(Used { account, cost: Duration::ZERO });
+        untold.cost = untold.cost.saturating_add(cost);
+        self.wait(now, account)
+    }
+
+    /// Another shard has served this.
+    pub(crate) fn handle_used(&mut self, now: Mono, used: Used) {
+        self.add(now, used);
+    }
+
+    /// What the other shards are to be told now.
+    pub(crate) fn poll_untold(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
+        let mut untold = BTreeMap::new();
+        if self.deadline().is_some_and(|deadline| deadline <= now) {
+            self.tell_at = now + TOLD_EVERY;
+            untold = core::mem::take(&mut self.untold);
+        }
+        untold.into_values()
+    }
+
+    /// When there is something to be told.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        (!self.untold.is_empty()).then_some(self.tell_at)
+    }
+
+    /// Gives the meter that has counted it.
+    fn add(&mut self, now: Mono, Used { account, cost }: Used) -> u64 {
+        if self.sweep_at <= now {
+            self.sweep_at = now + SWEPT_EVERY;
+            self.paid_at.retain(|_, paid_at| *paid_at > now);
+            self.untold.retain(|meter, _| self.paid_at.contains_key(meter));
+        }
+        let meter = self.meter_of(account);
+        let paid_at = self.paid_at.entry(meter).or_default();
+        *paid_at = ((*paid_at).max(now) + cost).min(now + account.burst() + WAIT_MAX);
+        meter
+    }
+
+    fn meter_of(&self, account: Account) -> u64 {
+        let has_own = self.paid_at.len() < METERS_MAX || self.paid_at.contains_key(&account.meter);
+        if has_own { account.meter } else { digest((account.key, account.rate)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::quotas::tests::change;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn account(entity: &str, user: &str, client: &str) -> Account {
+        let entity = change(entity, "producer_byte_rate", None).unwrap().entity;
+        Account::new(7, Key::Produce, (&entity, Rate::new(Key::Produce, 1e3).unwrap()), [user, client, ""])
+    }
+
+    #[test]
+    fn who_takes_more_than_a_second_gives_waits_for_the_rest() {
+        let (mut meters, ann) = (Meters::default(), account("user", "ann", "a"));
+        assert_eq!(meters.charge(Mono(0), ann, 1_000), Duration::ZERO);
+        assert_eq!(meters.charge(Mono(0), ann, 3_000), 3 * SECOND);
+        assert_eq!(meters.wait(Mono(0) + 2 * SECOND, ann), SECOND);
+        assert_eq!(meters.charge(Mono(0) + 100 * SECOND, ann, 2_000), SECOND, "nothing is saved up");
+        assert_eq!(meters.charge(Mono(0) + 100 * SECOND, ann, usize::MAX), WAIT_MAX);
+    }
+
+    #[test]
+    fn those_share_a_quota_who_have_the_names_that_it_goes_by() {
+        let shares = |entity| {
+            let others = [("ann", "b"), ("bob", "a")];
+            others.map(|(user, client)| account(entity, user, client) == account(entity, "ann", "a"))
+        };
+        let expected = [[true, false], [false, true], [false, false]];
+        assert_eq!(["user", "client-id", "user client-id"].map(shares), expected);
+    }
+
+    #[test]
+    fn other_shards_are_told_each_use_once() {
+        let (mut here, mut there, ann) = (Meters::default(), Meters::default(), account("user", "ann", "a"));
+        for now in [Mono(0), Mono(0), Mono(0), Mono(0) + TOLD_EVERY] {
+            here.charge(now, ann, 1_000);
+            here.poll_untold(now).for_each(|used| there.handle_used(now, used));
+        }
+        assert_eq!([&here, &there].map(|meters| meters.wait(Mono(0), ann)), [3 * SECOND; 2]);
+        assert_eq!((here.deadline(), there.deadline()), (None, None));
+    }
+
+    #[test]
+    fn who_makes_names_up_fills_no_memory_and_is_limited_all_the_same() {
+        let mut meters = Meters::default();
+        let entity = change("client-id", "producer_byte_rate", None).unwrap().entity;
+        let rate = Rate::new(Key::Produce, 1e3).unwrap();
+        let of =
+            |number: usize| Account::new(7, Key::Produce, (&entity, rate), ["", &number.to_string(), ""]);
+        let waits: Vec<_> =
+            (0..METERS_MAX + 3).map(|number| meters.charge(Mono(0), of(number), 1_000)).collect();
+        assert_eq!(waits[METERS_MAX - 1..], [0, 0, 1, 2].map(Duration::from_secs));
+        assert_eq!((meters.paid_at.len(), meters.untold.len()), (METERS_MAX + 1, METERS_MAX + 1));
+        meters.charge(Mono(0) + 10 * SECOND, of(0), 1);
+        assert_eq!((meters.paid_at.len(), meters.untold.len()), (1, 1));
+    }
+}
