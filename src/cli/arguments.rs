@@ -21,6 +21,7 @@ use super::generate::GenerateVerb;
 use super::group::GroupVerb;
 use super::login::LoginArguments;
 use super::not_yet::NotYet;
+use super::quota::QuotaVerb;
 use super::serve::ServeArguments;
 use super::time::parse_duration;
 use super::topic::TopicVerb;
@@ -89,6 +90,12 @@ pub(super) enum Command {
     Acl {
         #[command(subcommand)]
         verb: AclVerb,
+    },
+    /// Quotas: who may take how much.
+    #[command(arg_required_else_help = true)]
+    Quota {
+        #[command(subcommand)]
+        verb: QuotaVerb,
     },
     /// Measure a broker, or what this host could do at best.
     #[command(arg_required_else_help = true)]

@@ -21,6 +21,7 @@ mod not_yet;
 mod number;
 mod output;
 mod password;
+mod quota;
 mod serve;
 mod session;
 mod size;
@@ -67,6 +68,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Group { verb } => group::run(&verb, output.format),
         Command::User { verb } => user::run(&verb, output.format),
         Command::Acl { verb } => acl::run(&verb, output.format),
+        Command::Quota { verb } => quota::run(&verb, output.format),
         Command::Bench { verb } => bench::run(verb, output.format),
         Command::Cluster { verb } => cluster::run(&verb, output.format),
         Command::Config { verb } => config::run(&verb, output.format),

@@ -12,8 +12,6 @@ use super::topic::TopicVerb;
 #[derive(Debug, Subcommand)]
 pub(super) enum NotYet {
     #[command(hide = true)]
-    Quota(Ignored),
-    #[command(hide = true)]
     Txn(Ignored),
     #[command(hide = true)]
     Mirror(Ignored),
@@ -48,6 +46,7 @@ pub(super) fn find(command: &Command) -> Option<String> {
         | Command::Group { .. }
         | Command::User { .. }
         | Command::Acl { .. }
+        | Command::Quota { .. }
         | Command::Bench { .. }
         | Command::Debug { .. } => return None,
     };
@@ -57,7 +56,6 @@ pub(super) fn find(command: &Command) -> Option<String> {
 impl NotYet {
     const fn name(&self) -> &'static str {
         match self {
-            Self::Quota(_) => "quota",
             Self::Txn(_) => "txn",
             Self::Mirror(_) => "mirror",
             Self::Dr(_) => "dr",

@@ -204,8 +204,7 @@ fn help_and_version_are_no_failures() {
 fn what_a_later_version_understands_is_named() {
     let lines = [
         ("cluster reassign", "`cluster reassign`"),
-        ("quota x --y z", "`quota`"),
-        ("txn", "`txn`"),
+        ("txn x --y z", "`txn`"),
         ("mirror", "`mirror`"),
         ("dr drill", "`dr`"),
         ("plan capacity", "`plan`"),

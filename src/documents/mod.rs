@@ -5,6 +5,7 @@ mod bytes;
 mod group;
 mod health;
 mod node;
+mod quota;
 mod record;
 mod schema;
 mod topic;
@@ -17,6 +18,7 @@ pub(crate) use self::group::{
 };
 pub(crate) use self::health::HealthDocument;
 pub(crate) use self::node::{InfoDocument, StageDocument};
+pub(crate) use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};
 pub(crate) use self::record::RecordDocument;
 pub(crate) use self::schema::{Field, Schema, answers, requests, schema_of};
 pub(crate) use self::topic::{

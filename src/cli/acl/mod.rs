@@ -55,7 +55,7 @@ pub(super) fn run(verb: &AclVerb, format: Format) -> Result<(), Failure> {
 
 /// How to reach a broker, for commands whose `--user` is not who asks.
 #[derive(Debug, Args)]
-struct BrokerForOthers {
+pub(super) struct BrokerForOthers {
     /// Native address of the broker, or several separated by commas.
     #[arg(long, env = "RINGMAIN_BROKER", default_value = "127.0.0.1:7092", value_name = "ADDR[,ADDR…]", value_parser = parse_brokers)]
     broker: String,
@@ -64,7 +64,7 @@ struct BrokerForOthers {
     timeout: Option<Duration>,
     #[command(flatten)]
     tls: TlsArguments,
-    /// The user to log in as, where the broker asks for that: --user is whom the permission is for.
+    /// The user to log in as, where the broker asks for that: --user is whom the command concerns.
     #[arg(long = "as", env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
     login: Option<String>,
     /// The file whose first line is the password of the user who logs in; - reads it from stdin.
@@ -73,7 +73,7 @@ struct BrokerForOthers {
 }
 
 impl BrokerForOthers {
-    fn broker(&self) -> BrokerArguments {
+    pub(super) fn broker(&self) -> BrokerArguments {
         let login = LoginArguments { user: self.login.clone(), password_file: self.password_file.clone() };
         BrokerArguments { broker: self.broker.clone(), timeout: self.timeout, tls: self.tls.clone(), login }
     }

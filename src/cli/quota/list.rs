@@ -1,0 +1,69 @@
+//! `quota list`.
+
+use clap::Args;
+use ringmain_wire::native::quotas::QuotaEntry;
+
+use super::Whom;
+use crate::access::quotas::Entity;
+use crate::cli::acl::BrokerForOthers;
+use crate::cli::arguments::Format;
+use crate::cli::failure::Failure;
+use crate::cli::output::{Table, write_document, write_text};
+use crate::cli::session::with_client;
+use crate::documents::{QuotaDocument, QuotasDocument};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain quota list
+  ringmain quota list --user billing --format json")]
+pub(in crate::cli) struct ListArguments {
+    #[command(flatten)]
+    whom: Whom,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+/// Prints all quotas, or those that name somebody.
+pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
+    let wanted = match arguments.whom.parts().next() {
+        Some(_) => Entity::parse(arguments.whom.parts()).map_err(Failure::usage)?.subjects(),
+        None => Vec::new(),
+    };
+    let mut told = with_client(&arguments.broker.broker(), async |client| Ok(client.list_quotas().await?))?;
+    told.quotas.retain(|quota| wanted.iter().all(|part| quota.entity.contains(part)));
+    print(&told.quotas, format)
+}
+
+pub(super) fn print(quotas: &[QuotaEntry], format: Format) -> Result<(), Failure> {
+    let document = QuotasDocument::new(quotas);
+    match format {
+        Format::Json => write_document(&document),
+        Format::Text => write_text(&table(&document.quotas).render()),
+    }
+}
+
+fn table(quotas: &[QuotaDocument]) -> Table {
+    let mut table =
+        Table::new(&["USER", "CLIENT-ID", "IP", "PRODUCE/S", "CONSUME/S", "PARTITIONS/S", "CONNECTIONS/S"]);
+    for quota in quotas {
+        let cells = [
+            quota.user.clone(),
+            quota.client_id.clone(),
+            quota.ip.clone(),
+            quota.producer_byte_rate.map(size),
+            quota.consumer_byte_rate.map(size),
+            quota.controller_mutation_rate.map(|rate| rate.to_string()),
+            quota.connection_creation_rate.map(|rate| rate.to_string()),
+        ];
+        table.row(cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).to_vec());
+    }
+    table
+}
+
+/// As `quota set` takes it, and exact.
+fn size(bytes: u64) -> String {
+    let unit =
+        [("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter().find(|&(_, bits)| bytes.trailing_zeros() >= bits);
+    unit.map_or_else(|| bytes.to_string(), |(unit, bits)| format!("{}{unit}", bytes >> bits))
+}
