@@ -269,7 +269,7 @@ const INTEROP_LOGINS: &[&str] =
 /// Groups of one client each, groups that the broker assigns, Java's tools beside a Kafka, what that says of permissions, and frameworks
 /// that stand on Kafka's client.
 const INTEROP_REST: &[&str] =
-    &["interop", "cooperation", "consumer-protocol", "tools", "permissions", "connect", "streams"];
+    &["interop", "cooperation", "consumer-protocol", "tools", "permissions", "quotas", "connect", "streams"];
 
 /// Everything in `/openapi.json`.
 const HTTP: &[&str] = &["interop", "http"];

@@ -59,6 +59,8 @@ enum Trial {
     Cluster,
     /// Clients log in, and again while they work.
     Logins,
+    /// Clients produce and consume above their quotas.
+    Quotas,
     /// Every path of HTTP, as `/openapi.json` describes it.
     Http,
 }
@@ -118,6 +120,7 @@ fn run(Arguments { trials, clients, broker, kills }: Arguments) -> Result<bool, 
             Trial::FullDisk => interop::full_disk(&programs),
             Trial::Cluster => interop::cluster(&programs),
             Trial::Logins => interop::logins(&programs),
+            Trial::Quotas => interop::quotas(&programs),
             Trial::Http => interop::http(&programs),
         };
         findings.facts.iter().for_each(|fact| println!("{fact}"));

@@ -103,7 +103,7 @@ impl Guarded {
 }
 
 /// Runs a command of the command line, which has to go well.
-fn ringmain(arguments: &[&str]) -> Result<(), InteropError> {
+pub(super) fn ringmain(arguments: &[&str]) -> Result<(), InteropError> {
     let done = command()?.args(arguments).output().map_err(InteropError::io("running a command"))?;
     if done.status.success() {
         return Ok(());

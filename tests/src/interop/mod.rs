@@ -20,6 +20,7 @@ mod members;
 mod permissions;
 mod process;
 mod program;
+mod quotas;
 mod raw;
 mod records;
 mod recreation;
@@ -38,8 +39,8 @@ pub use self::{
     administration::run as administration, cluster::run as cluster, compacted::run as compacted,
     connect::run as connect, consumer_protocol::run as consumer_protocol, exchange::run as exchange,
     full_disk::run as full_disk, groups::run as groups, groups::run_alike as cooperation, http::run as http,
-    logins::run as logins, permissions::run as permissions, recreation::run as recreation,
-    restart::run as restart, streams::run as streams, tools::run as tools,
+    logins::run as logins, permissions::run as permissions, quotas::run as quotas,
+    recreation::run as recreation, restart::run as restart, streams::run as streams, tools::run as tools,
 };
 
 /// What a trial found.

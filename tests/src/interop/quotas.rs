@@ -1,0 +1,124 @@
+//! Clients with quotas take their time, whichever shards their connections have, and lose nothing.
+
+use std::thread;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::json;
+
+use super::Findings;
+use super::broker::Ours;
+use super::error::InteropError;
+use super::logins::ringmain;
+use super::program::{Program, Programs};
+use super::records::{PARTITIONS, Record, read};
+use crate::crash::clock::{Stopwatch, now_ms};
+
+/// What each client id may produce in a second, and consume.
+const BYTES_A_SECOND: u32 = 400_000;
+/// Programs that share it.
+const SHARING: u32 = 2;
+/// Each sends so often,
+const ROUNDS: u32 = 30;
+/// so many records,
+const RECORDS: u32 = 10;
+/// of this size.
+const RECORD_BYTES: u32 = 10_000;
+/// Seconds of a quota that are had without waiting: the first one, and the last request of each program, which is one at most.
+const SECONDS_FREE: u32 = 1 + SHARING;
+
+/// Has every library produce and consume above its quota.
+pub fn run(programs: &Programs) -> Findings {
+    let mut findings = Findings::default();
+    let Some(broker) = findings.take(start()) else { return findings };
+    let address = broker.address();
+    thread::scope(|scope| {
+        let sharing =
+            |client| (0..SHARING).map(|_| programs.start_one(client, address)).collect::<Result<Vec<_>, _>>();
+        let trying: Vec<_> =
+            programs.libraries().map(|client| scope.spawn(move || exceed(&mut sharing(client)?))).collect();
+        for tried in trying {
+            findings.note(tried.join().expect("trying does not panic"));
+        }
+    });
+    findings.take(broker.stop());
+    findings
+}
+
+fn start() -> Result<Ours, InteropError> {
+    let broker = Ours::start_in(&std::env::temp_dir(), &[])?;
+    let (native, rate) = (broker.native_address().to_string(), BYTES_A_SECOND.to_string());
+    ringmain(&[
+        "quota",
+        "set",
+        "--client-id",
+        "*",
+        "--produce",
+        &rate,
+        "--consume",
+        &rate,
+        "--broker",
+        &native,
+    ])?;
+    Ok(broker)
+}
+
+/// Programs of one client write a topic each, and read it.
+fn exceed(sharing: &mut [Program]) -> Result<String, InteropError> {
+    let name = sharing[0].client.name;
+    for (place, program) in sharing.iter_mut().enumerate() {
+        let topic = format!("{name}-{place}");
+        program.ask(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
+    }
+    let (producing, consuming) = (together(sharing, produce)?, together(sharing, consume)?);
+    let due = SHARING * ROUNDS * RECORDS * RECORD_BYTES / BYTES_A_SECOND;
+    let words = format!(
+        "produces in {producing:.1} s and consumes in {consuming:.1} s what its quota gives in {due} s"
+    );
+    if producing.min(consuming) < f64::from(due - SECONDS_FREE) {
+        return Err(InteropError::client(name, words));
+    }
+    Ok(format!("quotas: {name} {words}"))
+}
+
+/// How many seconds it takes until all have done that with their topics.
+fn together(
+    sharing: &mut [Program],
+    work: fn(&mut Program, &str) -> Result<(), InteropError>,
+) -> Result<f64, InteropError> {
+    let since = Stopwatch::start();
+    thread::scope(|scope| {
+        let working = sharing.iter_mut().enumerate().map(|(place, program)| {
+            let topic = format!("{}-{place}", program.client.name);
+            scope.spawn(move || work(program, &topic))
+        });
+        working
+            .collect::<Vec<_>>()
+            .into_iter()
+            .try_for_each(|work| work.join().expect("working does not panic"))
+    })?;
+    Ok(since.elapsed().as_secs_f64())
+}
+
+fn produce(program: &mut Program, topic: &str) -> Result<(), InteropError> {
+    let value = BASE64_STANDARD.encode([7; RECORD_BYTES as usize]);
+    let record = |number| Record {
+        partition: number % PARTITIONS,
+        value: Some(value.clone()),
+        timestamp: Some(now_ms()),
+        ..Record::default()
+    };
+    let records: Vec<_> = (0..RECORDS).map(record).collect();
+    let command =
+        json!({"do": "produce", "topic": topic, "codec": "none", "idempotent": true, "records": records});
+    (0..ROUNDS).try_for_each(|_| program.ask(&command).map(drop))
+}
+
+fn consume(program: &mut Program, topic: &str) -> Result<(), InteropError> {
+    let count = ROUNDS * RECORDS;
+    let found = read(&program.ask(&json!({"do": "read", "topics": [topic], "count": count}))?)?.len();
+    if found == count as usize {
+        return Ok(());
+    }
+    Err(InteropError::client(program.client.name, format!("reads {found} of {count} records")))
+}
