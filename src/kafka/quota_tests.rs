@@ -156,6 +156,15 @@ fn connections_of_an_address_wait_a_second_at_most_and_further_ones_are_closed()
     let (served, waits, closed) = ((true, false), (false, false), (false, true));
     assert_eq!(["10.0.0.1:1"; 5].map(&mut connect), [served, served, waits, waits, closed]);
     assert_eq!(connect("10.0.0.2:1"), served);
+    for (local, remote, is_closed) in [
+        ("10.0.0.9:1", "10.0.0.9:1", false),
+        ("127.0.0.2:1", "127.0.0.1:1", false),
+        ("10.0.0.9:1", "10.0.0.3:1", true),
+    ] {
+        let ends = Ends { local: local.parse().unwrap(), remote: remote.parse().unwrap() };
+        let [.., last] = [(); 5].map(|()| client.node.accept_at(0, Listener::Native, ends, None));
+        assert_eq!(client.node.is_closed(last), is_closed, "the gateway is not counted: {remote}");
+    }
 }
 
 #[test]
