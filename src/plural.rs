@@ -16,6 +16,18 @@ pub(crate) fn agreeing<N: Copy + PartialEq + From<u8>>(
     if count == N::from(1_u8) { one } else { several }
 }
 
+/// Bytes with the largest binary unit of which there is at least one, to a tenth.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [("TiB", 40_u32), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|&(_, bits)| bytes >> bits > 0) {
+        None => format!("{bytes} B"),
+        Some((unit, bits)) => {
+            let tenths = (u128::from(bytes) * 10) >> bits;
+            format!("{}.{} {unit}", tenths / 10, tenths % 10)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -361,32 +361,7 @@ impl FakeBroker {
                 let answer = CommittedOffsetsResponse { error, ..Default::default() };
                 self.answer(connection, &header, &answer);
             }
-            Api::DescribeTopic
-            | Api::AlterTopic
-            | Api::AddPartitions
-            | Api::DeleteTopic
-            | Api::JoinGroup
-            | Api::SyncGroup
-            | Api::GroupHeartbeat
-            | Api::LeaveGroup
-            | Api::CommitOffsets
-            | Api::DeleteOffsets
-            | Api::ListGroups
-            | Api::DescribeGroup
-            | Api::DeleteGroup
-            | Api::DescribeCluster
-            | Api::DescribeReplicas
-            | Api::Drivers
-            | Api::AlterUser
-            | Api::ListUsers
-            | Api::Login
-            | Api::AlterAcls
-            | Api::ListAcls
-            | Api::AlterQuota
-            | Api::ListQuotas
-            | Api::Vouch
-            | Api::CheckPassword
-            | Api::TopicSizes => self.refuse(connection, &header, ErrorCode::Unsupported),
+            _ => self.refuse(connection, &header, ErrorCode::Unsupported),
         }
         true
     }

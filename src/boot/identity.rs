@@ -53,6 +53,14 @@ pub(super) fn find(slots: &[[u8; SLOT_BYTES]; 2]) -> Result<Superblock, Superblo
     }
 }
 
+/// Whether a start would make a new node of it.
+pub(super) fn is_new(directory: &mut dyn ReadDirectory) -> bool {
+    let is_empty =
+        read_slots(directory).is_ok_and(|slots| matches!(find(&slots), Err(SuperblockError::Empty)));
+    // Its folders need not exist yet.
+    is_empty && !matches!(find_data(directory), Ok(Some(_)))
+}
+
 /// Whether a directory's very first write was cut short, which leaves some sectors of its first slot. Nothing was logged
 /// before it was whole, so the directory is as good as new; where there are logs all the same, creating it refuses.
 fn is_first_write_cut_short(slots: &[[u8; SLOT_BYTES]; 2]) -> bool {

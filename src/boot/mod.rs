@@ -265,6 +265,16 @@ pub fn boot(
     Ok(Booted { superblock, catalog, partitions, damaged, report, former_logs, former_ends })
 }
 
+/// Whose directory it is; none where it is new, or where a start is going to say what is wrong with it.
+pub fn owner(directory: &mut dyn Directory) -> Option<Superblock> {
+    identity::find(&identity::read_slots(directory).ok()?).ok()
+}
+
+/// Whether nothing was ever stored in it.
+pub fn is_new(directory: &mut dyn Directory) -> bool {
+    identity::is_new(directory)
+}
+
 /// When each partition was created: the leader epoch, and so the generation, of the change that did. The epochs of a cluster are no
 /// generations of this node: there it may have been in any.
 type CreatedIn = BTreeMap<PartitionId, LeaderEpoch>;
@@ -313,7 +323,9 @@ fn distribute(
     let ids = catalog.topics().flat_map(|topic| topic.partition_ids());
     for id in ids.filter(|&id| catalog.has_copy(node, id)) {
         let mut partition = recovered.take(id, created.get(&id).copied().unwrap_or_default());
-        if catalog.copies(id).len() > 1 {
+        // The only copy gets others as it would while it serves: behind the epochs of its starts.
+        let began_alone = matches!(catalog.first_voters(id).0[..], [only] if only.node == node);
+        if catalog.is_replicated(id) && !began_alone {
             // No log says so yet of one that has never voted. Alone, it would take this start for an epoch.
             partition.replicate();
         }

@@ -34,7 +34,7 @@ pub(super) fn find(command: &Command) -> Option<String> {
     let name = match command {
         Command::NotYet(noun) => noun.name(),
         Command::Topic { verb: TopicVerb::Undelete(_) } => "topic undelete",
-        Command::Cluster { verb } => verb.not_yet()?,
+
         Command::Debug { verb: DebugVerb::Bundle(_) } => "debug bundle",
         Command::Serve(_)
         | Command::Demo(_)
@@ -43,6 +43,7 @@ pub(super) fn find(command: &Command) -> Option<String> {
         | Command::Generate { .. }
         | Command::Tune { .. }
         | Command::Topic { .. }
+        | Command::Cluster { .. }
         | Command::Group { .. }
         | Command::User { .. }
         | Command::Acl { .. }

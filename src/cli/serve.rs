@@ -15,6 +15,7 @@ use clap::Args;
 use ringmain_shard::store::UpkeepConfig;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 
+use self::cluster::ClusterArguments;
 use self::groups::GroupArguments;
 use self::logins::LoginArguments;
 use self::made_directories::MadeDirectories;
@@ -25,7 +26,6 @@ use super::config::keys::{
     find, parse_auto, parse_bool, parse_demand, parse_driver, parse_group_size, parse_groups_in_flight,
     parse_number, parse_partitions, parse_path, parse_rate, parse_shards, parse_spin,
 };
-use super::config::peers::parse_node;
 use super::config::periods::parse_period;
 use super::config::{self, Values};
 use super::failure::Failure;
@@ -46,6 +46,7 @@ const SHARDS_A_CORE_MAX: usize = 2;
 Examples:
   ringmain serve
   ringmain serve --data-dir /srv/ringmain --shards 4
+  ringmain serve --join broker-1 --rpc 0.0.0.0:33092   # a further node
   ringmain serve --native 127.0.0.1:0 --format json   # any free port
 
 Every record is synced before it is acknowledged. When the broker can be used it prints one line:
@@ -58,7 +59,7 @@ pub(super) struct ServeArguments {
     /// Where the data lives; made if it is not there [default: ./ringmain-data].
     #[arg(long, value_name = "DIR", value_parser = checked("node.data_dir"))]
     data_dir: Option<String>,
-    /// Number of this node in its cluster [default: 1].
+    /// Number of this node in its cluster [default: the one of its data directory, or that --join brings, else 1].
     #[arg(long, value_name = "N", value_parser = checked("node.id"))]
     node_id: Option<String>,
     /// Shards, one thread and one log each [default: as many as there are cores].
@@ -92,12 +93,7 @@ pub(super) struct ServeArguments {
     /// Requests a second that each address may send over HTTP [default: off, any number].
     #[arg(long, value_name = "N|off", value_parser = checked("listen.http_rate"))]
     http_rate: Option<String>,
-    /// Where other nodes connect [default: the address that --peers has for this node, 127.0.0.1 if that is a name].
-    #[arg(long, value_name = "ADDR", value_parser = checked("listen.rpc"))]
-    rpc: Option<String>,
-    /// The nodes of the cluster and where they are found; give all nodes the same list.
-    #[arg(long, value_name = "ID@ADDR,…", value_parser = checked("node.peers"))]
-    peers: Option<String>,
+
     /// How long a shard polls for work before it sleeps, in microseconds: latency against idle CPU [default: off].
     #[arg(long, value_name = "MICROS|off", value_parser = checked("node.spin"))]
     spin: Option<String>,
@@ -128,6 +124,8 @@ pub(super) struct ServeArguments {
     #[arg(long, value_name = "TIME|off", value_parser = checked("storage.scrub_every"))]
     scrub_every: Option<String>,
     #[command(flatten)]
+    cluster: ClusterArguments,
+    #[command(flatten)]
     groups: GroupArguments,
     #[command(flatten)]
     tls: TlsArguments,
@@ -136,10 +134,6 @@ pub(super) struct ServeArguments {
     /// Let the kernel choose the core of each shard.
     #[arg(long)]
     no_pin: bool,
-    /// Where most data directories with a copy are lost for good, and all nodes have started with the ones that they have now, go on
-    /// with what is left. Whatever that lacks is gone. For one start only.
-    #[arg(long)]
-    accept_loss: bool,
     /// The process that has started this one, and without which it is not to live on.
     #[arg(long, value_name = "PID", hide = true)]
     ends_with: Option<i32>,
@@ -165,19 +159,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     let options = options(&values, cores(), format)?;
     check_descriptors()?;
     let made = MadeDirectories::expect(&options.data_dir);
-    let mut setup = match cluster::of(&values, options.node)? {
-        Some(cluster) => {
-            let rate = values.get("cluster.catch_up_rate", parse_size)?;
-            let host = values.get("listen.advertise", parse_advertised)?.map(|(host, _)| host);
-            let setup = Setup::new(options).with_peers(cluster.rpc, cluster.peers);
-            setup.with_catch_up_rate(rate).with_native_host(host).with_loss_accepted(arguments.accept_loss)
-        }
-        None if arguments.accept_loss => {
-            return Err(Failure::usage("--accept-loss: this node has no others to lose, --peers names none")
-                .hint("leave that flag out, or give --peers as to the other nodes"));
-        }
-        None => Setup::new(options),
-    };
+    let mut setup = arguments.cluster.setup(options, &values)?;
     if let Some(http) = http(&values)? {
         let names = http_names(&values);
         let Http { address, or_any_port } = http;
@@ -202,7 +184,8 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
 /// Who has to log in.
 fn demand(values: &Values) -> Result<Demand, Failure> {
     let demand = values.get("listen.auth", parse_demand)?;
-    if demand == Demand::Required && values.text("node.peers").is_some() && !Guarded::of(values)?.nodes {
+    let has_others = ["node.peers", "node.join"].iter().any(|name| values.text(name).is_some());
+    if demand == Demand::Required && has_others && !Guarded::of(values)?.nodes {
         let words = format!(
             "{} required: other nodes could connect without saying who they are",
             values.spoken("listen.auth")
@@ -266,7 +249,6 @@ impl ServeArguments {
             ("node.shards", &self.shards),
             ("node.spin", &self.spin),
             ("node.driver", &self.driver),
-            ("node.peers", &self.peers),
             ("listen.native", &self.native),
             ("listen.native_shards", &self.native_shards),
             ("listen.kafka", &self.kafka),
@@ -276,7 +258,6 @@ impl ServeArguments {
             ("listen.http", &self.http),
             ("listen.http_names", &self.http_names),
             ("listen.http_rate", &self.http_rate),
-            ("listen.rpc", &self.rpc),
             ("cluster.catch_up_rate", &self.catch_up_rate),
             ("storage.memory", &self.memory),
             ("storage.log_size", &self.log_size),
@@ -287,6 +268,7 @@ impl ServeArguments {
         ];
         let given = given
             .into_iter()
+            .chain(self.cluster.flags())
             .chain(self.groups.flags())
             .chain(self.tls.flags())
             .chain(self.logins.flags())
@@ -317,7 +299,7 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     let log_size = values.get("storage.log_size", parse_size)?;
     let scrub_rate = values.get("storage.scrub_rate", parse_size)?;
     check_sizes(values, memory, log_size, scrub_rate)?;
-    let node = values.get("node.id", parse_node)?;
+    let node = tls::node(values)?;
     listeners::check(values, node, shards, native, native_shards)?;
     // Each node would bind its first shard to the first core, and all of them would take turns there.
     let has_cores = usize::from(shards) <= cores && !cluster::shares_host(values, node)?;
@@ -371,7 +353,7 @@ fn http_names(values: &Values) -> Vec<String> {
 fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     let (advertised_host, advertised_port) = values.get("listen.advertise", parse_advertised)?.unzip();
     let address = values.get("listen.kafka", parse_address_or_off)?;
-    let node = values.get("node.id", parse_node)?;
+    let node = tls::node(values)?;
     let told = KafkaSettings {
         advertised_host: match (advertised_host, address) {
             (None, Some(address)) => cluster::kafka_host(values, node, address)?,

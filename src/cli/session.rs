@@ -107,7 +107,7 @@ pub(super) fn check_descriptors() -> Result<(), Failure> {
     }
 }
 
-async fn connect(arguments: &BrokerArguments) -> Result<Client, Failure> {
+pub(super) async fn connect(arguments: &BrokerArguments) -> Result<Client, Failure> {
     let timeout = arguments.timeout.unwrap_or(TIMEOUT_DEFAULT);
     let config = ClientConfig {
         client_name: concat!("ringmain-cli/", env!("CARGO_PKG_VERSION")).to_owned(),

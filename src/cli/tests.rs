@@ -203,7 +203,6 @@ fn help_and_version_are_no_failures() {
 #[test]
 fn what_a_later_version_understands_is_named() {
     let lines = [
-        ("cluster reassign", "`cluster reassign`"),
         ("txn x --y z", "`txn`"),
         ("mirror", "`mirror`"),
         ("dr drill", "`dr`"),

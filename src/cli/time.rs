@@ -110,6 +110,20 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     Some(days_since_1970(year, month, day) * DAY_MS + (minutes * 60 + second) * SECOND_MS + millisecond)
 }
 
+/// `at` as RFC 3339 in UTC, to the second.
+pub(super) fn format_time(at: TimestampMs) -> String {
+    let (days, seconds) = (at.get().div_euclid(DAY_MS), at.get().rem_euclid(DAY_MS) / SECOND_MS);
+    let year = (1..=9999).rev().find(|year| days_since_1970(*year, 1, 1) <= days).unwrap_or(1);
+    let month = (1..=12).rev().find(|month| days_since_1970(year, *month, 1) <= days).unwrap_or(1);
+    let day = days - days_since_1970(year, month, 1) + 1;
+    format!(
+        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
 fn days_of_month(year: i64, month: i64) -> i64 {
     let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     match month {
@@ -134,6 +148,13 @@ mod tests {
 
     fn read(text: &str) -> Option<i64> {
         parse_time(text, NOW).ok().map(TimestampMs::get)
+    }
+
+    #[test]
+    fn points_in_time_are_written_as_they_are_read() {
+        for text in ["1970-01-01T00:00:00Z", "2024-02-29T23:59:59Z", "2026-12-31T12:30:05Z"] {
+            assert_eq!(format_time(TimestampMs(read(text).unwrap())), text);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
-use ringmain_wal::state::ReplicaId;
+
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::leaders::NodeEndpoints;
@@ -31,6 +31,14 @@ pub(super) struct Announcements {
     native_host: String,
     /// Leaders that other shards of this node have not been told of.
     pub(super) leaders: Vec<LeaderChange>,
+}
+
+impl Announcements {
+    /// A node has left the cluster.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.kafka.retain(|(of, _), _| *of != node);
+        self.native.remove(&node);
+    }
 }
 
 impl Cluster {
@@ -122,10 +130,10 @@ impl ShardHost {
     pub(crate) fn known_leader_among(
         &self,
         id: PartitionId,
-        copies: &[ReplicaId],
+        copies: &[NodeId],
     ) -> (Option<NodeId>, LeaderEpoch) {
         let (leader, epoch) = self.leader_among(id, copies);
-        let is_certain = epoch >= LeaderEpoch(0) || copies.len() == 1;
+        let is_certain = epoch >= LeaderEpoch(0) || copies.len() == 1 && self.catalog.placed(id).is_none();
         (leader.filter(|_| is_certain), epoch)
     }
 
@@ -133,6 +141,7 @@ impl ShardHost {
     pub(super) fn tell_announcements(&mut self, peer: Peer) {
         let [listens, listens_tls] = [Listener::Kafka, Listener::KafkaTls].map(|listener| {
             let (host, kafka_port) = self.kafka.told_at(listener);
+            let host = host.or_else(|| self.kafka.bound_at(listener));
             Listens { kafka_host: host.unwrap_or_default().to_owned(), kafka_port }
         });
         let host = self.cluster.as_ref().map(|cluster| cluster.announcements.native_host.clone());
@@ -167,7 +176,9 @@ impl ShardHost {
 
     fn tell_leads(&mut self, peer: Peer, led: &[(PartitionId, LeaderEpoch)]) {
         let is_news = |id| {
-            id != PartitionId::METADATA && self.catalog.copies(id).iter().all(|copy| copy.node != peer.node)
+            // A copy that comes or goes may not hear its leader.
+            id != PartitionId::METADATA
+                && (self.catalog.placed(id).is_some() || !self.catalog.copies(id).contains(&peer.node))
         };
         let news: Vec<_> = led.iter().copied().filter(|&(id, _)| is_news(id)).collect();
         let Some(links) = &mut self.links else { return };

@@ -178,13 +178,18 @@ impl Reading {
 }
 
 impl ShardHost {
-    /// Whether a partition exists and has copies on other nodes only.
+    /// Whether a partition exists and is read on other nodes: only they have copies, or the one here may be coming or going.
     pub(crate) fn is_distant(&self, id: PartitionId) -> bool {
-        let is_here = || self.store.partition(id).is_some();
-        self.cluster.is_some() && !is_here() && {
-            let copies = self.catalog.copies(id);
-            !copies.is_empty() && copies.iter().all(|copy| copy.node != self.identity.node)
-        }
+        self.cluster.is_some()
+            && match self.store.partition(id) {
+                Some(copy) => !copy.is_led_here() && self.catalog.layout().moving().contains(&id),
+                None => !self.catalog.has_copy(self.identity.node, id) || self.catalog.placed(id).is_some(),
+            }
+    }
+
+    /// What is said of a partition that the store lacks.
+    pub(crate) fn why_absent(&self, id: PartitionId) -> Reason {
+        if self.catalog.placed(id).is_some() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
     }
 
     /// The same for a part of a fetch by a client of this node; other nodes ask only for what should be here.

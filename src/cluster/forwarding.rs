@@ -14,8 +14,8 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
-    Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, Outcome, ProduceOn, ProducedOn,
-    Question, Sought,
+    Decide, DecideAcls, DecideLayout, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, LAYOUT_VERSION,
+    Outcome, ProduceOn, ProducedOn, Question, Sought,
 };
 
 use super::distant::behind_is_not_leading;
@@ -31,10 +31,12 @@ use crate::host::ShardHost;
 use crate::host::lifecycle::Life;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{Asker, Waiting};
+use crate::metadata::catalog::Change;
 use crate::metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Origin, Refusal,
     outcome_unknown,
 };
+use crate::metadata::layout::deciding;
 use crate::metadata::level::Level;
 use crate::metadata::{quotas, users};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
@@ -282,7 +284,7 @@ impl ShardHost {
     }
 
     /// Whether this node decides for the cluster. Not before it knows which nodes that has.
-    fn is_controller(&self) -> bool {
+    pub(super) fn is_controller(&self) -> bool {
         let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
         leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
     }
@@ -306,6 +308,9 @@ impl ShardHost {
             return self.tell_decision(origin, Err(quotas::too_early()), effects);
         }
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
+            return self.tell_decision(origin, Err(deciding::too_early(to.node)), effects);
+        }
         let request = cluster.remote.next_number();
         let due = cluster.now + ANSWERED_WITHIN;
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
@@ -339,6 +344,16 @@ impl ShardHost {
     pub(super) fn handle_decide_quota(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideQuota { request, quota }) = frame::decode(frame.body) else { return };
         self.decide_if_parsed(from, request, AlterQuota::parse(&quota).map(Command::AlterQuota));
+    }
+
+    /// The same about the layout.
+    pub(super) fn handle_decide_layout(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(DecideLayout { request }) = frame::decode(frame.body) else { return };
+        let command = match Change::decode(frame.payload) {
+            Ok(Change::Layout(wish)) => Ok(Command::Layout(wish)),
+            _ => Err("the controller does not understand that; run the same release on all nodes".to_owned()),
+        };
+        self.decide_if_parsed(from, request, command);
     }
 
     fn decide_if_parsed(&mut self, from: Peer, request: u64, command: Result<Command, String>) {
@@ -427,6 +442,13 @@ fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
         }
         Command::AlterAcls(alter) => {
             return encode(Kind::DecideAcls, &DecideAcls { request, acls: alter.request() }, []);
+        }
+        Command::Layout(wish) => {
+            return encode(
+                Kind::DecideLayout,
+                &DecideLayout { request },
+                [Change::Layout(wish).encode().into()],
+            );
         }
         Command::AlterQuota(alter) => {
             return encode(Kind::DecideQuota, &DecideQuota { request, quota: alter.request() }, []);

@@ -25,6 +25,10 @@ pub(super) struct Founding {
     pub(super) heard: BTreeMap<NodeId, Standing>,
     /// The last thing that was logged.
     reported: Option<String>,
+    /// A cluster has let this node join: it founds none.
+    is_admitted: bool,
+    /// This start has founded one.
+    has_founded: bool,
 }
 
 /// What follows from what all have said.
@@ -40,7 +44,24 @@ enum Verdict {
 
 impl Founding {
     pub(super) fn new(me: ReplicaId, peers: impl Iterator<Item = NodeId>) -> Self {
-        Self { me, nodes: peers.chain([me.node]).collect(), heard: BTreeMap::new(), reported: None }
+        Self {
+            me,
+            nodes: peers.chain([me.node]).collect(),
+            heard: BTreeMap::new(),
+            reported: None,
+            is_admitted: false,
+            has_founded: false,
+        }
+    }
+
+    /// The same of a node that has joined a cluster, if so.
+    pub(super) fn admitted(self, is_admitted: bool) -> Self {
+        Self { is_admitted, ..self }
+    }
+
+    /// A node has left the cluster.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.heard.remove(&node);
     }
 
     /// The copy of another node, as it last said.
@@ -53,9 +74,13 @@ impl Founding {
 
     fn verdict(&self, has_data: bool) -> Verdict {
         let others = || self.nodes.iter().filter(|node| **node != self.me.node);
-        if let Some((node, standing)) =
-            self.heard.iter().find(|(_, standing)| !standing.nodes.iter().eq(&self.nodes))
-        {
+        if self.is_admitted {
+            return Verdict::Wait;
+        }
+        // A cluster that is there may have other nodes by now.
+        let differs =
+            |standing: &Standing| standing.cluster.is_none() && !standing.nodes.iter().eq(&self.nodes);
+        if let Some((node, standing)) = self.heard.iter().find(|(_, standing)| differs(standing)) {
             let (theirs, ours) = (list(&standing.nodes), list(&self.nodes));
             return Verdict::Never(format!(
                 "node {node} was started with the nodes {theirs} in --peers, this one with {ours}; give all nodes the same \
@@ -143,7 +168,9 @@ impl ShardHost {
         let unheard = list(unheard);
         let members = founding.heard.iter().filter(|(_, standing)| standing.cluster.is_some());
         let members = list(members.map(|(node, _)| node));
-        Some(if !members.is_empty() {
+        Some(if founding.is_admitted && members.is_empty() {
+            "the node has been admitted to its cluster, and has yet to hear from the controller".to_owned()
+        } else if !members.is_empty() {
             format!(
                 "the node has not joined the cluster of its peers yet: it is let in once that has a majority; if that does not happen, \
                  `cluster health` says why, asked of a node that is in it: {members}"
@@ -163,15 +190,25 @@ impl ShardHost {
     pub(super) fn further_nodes(&self) -> Option<String> {
         let founding = self.cluster.as_ref()?.founding.as_ref()?;
         let members: BTreeSet<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
-        let further: Vec<&NodeId> = founding.nodes.difference(&members).collect();
-        (!members.is_empty() && !further.is_empty()).then(|| {
+        let former = self.catalog.layout().former();
+        let further: Vec<&NodeId> =
+            founding.nodes.difference(&members).filter(|node| !former.contains_key(node)).collect();
+        (!members.is_empty() && !further.is_empty() && !founding.is_admitted).then(|| {
             format!(
-                "this cluster has the nodes {}, and --peers also names {}: no node can join it later; to replace one that is lost, \
-                 start the new one with the same --node-id",
+                "this cluster has the nodes {}, and --peers also names {}: start further nodes with --join instead; to replace one that \
+                 is lost, start the new one with the same --node-id",
                 list(&members),
                 list(further)
             )
         })
+    }
+
+    /// Whether this start of this node has founded its cluster.
+    pub(super) fn has_founded(&self) -> bool {
+        self.cluster
+            .as_ref()
+            .and_then(|cluster| cluster.founding.as_ref())
+            .is_some_and(|founding| founding.has_founded)
     }
 
     /// Says to a peer where this node stands.
@@ -219,10 +256,9 @@ impl ShardHost {
                     }
                 }
                 Verdict::Found(members) => {
-                    info!(
-                        "founding a cluster of the nodes {}",
-                        list(members.iter().map(|member| &member.node))
-                    );
+                    let nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
+                    info!("founding a cluster of {}", named(&nodes));
+                    founding.has_founded = true;
                     self.store.create_replica(PartitionId::METADATA);
                     cluster.replicas.add(now, &self.store, PartitionId::METADATA, me, Voters(vec![me]));
                 }

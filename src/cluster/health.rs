@@ -67,6 +67,7 @@ enum Condition {
     UnderReplicated,
     FurtherNodes,
     InSyncMin,
+    EndlessMoves,
     Clock(NodeId),
     SharedAddress(NodeId),
 }
@@ -81,6 +82,11 @@ struct Standing {
 impl Watch {
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.looked_at.map(|looked_at| looked_at + LOOKED_AT_EVERY)
+    }
+
+    /// A node has left the cluster.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.clocks.remove(&node);
     }
 
     /// By how much a clock is ahead. A node that stood still has said what time it was then: once is not enough.
@@ -227,7 +233,8 @@ impl ShardHost {
 
     /// On shard 0: what concerns the whole cluster, apart from single connections.
     fn conditions(&self) -> Vec<(Condition, String)> {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| self.identity.shard == ShardId(0)) else {
+        let is_concerned = self.identity.shard == ShardId(0) && self.dismissed_problem().is_none();
+        let Some(cluster) = self.cluster.as_ref().filter(|_| is_concerned) else {
             return Vec::new();
         };
         let quorum = self.lacks_quorum().map(|words| (Condition::NoQuorum, words));
@@ -244,7 +251,8 @@ impl ShardHost {
         });
         let shared = self.shared_kafka_addresses().into_iter();
         let shared = shared.map(|(node, words)| (Condition::SharedAddress(node), words));
-        quorum.into_iter().chain(further).chain(in_sync).chain(clocks).chain(shared).collect()
+        let endless = self.endless_moves().map(|words| (Condition::EndlessMoves, words));
+        quorum.into_iter().chain(further).chain(in_sync).chain(endless).chain(clocks).chain(shared).collect()
     }
 
     /// Whether another node is connected and says something.
@@ -255,8 +263,12 @@ impl ShardHost {
 
     /// Whether too few nodes of the cluster are there for anything to be decided.
     fn lacks_quorum(&self) -> Option<String> {
-        let members = self.catalog.members();
-        let links = self.links.as_ref()?;
+        let (links, cluster) = self.links.as_ref().zip(self.cluster.as_ref())?;
+        if self.catalog.has_layout() && cluster.leaders.of(PartitionId::METADATA).is_some() {
+            // Those who are to vote may not all do so yet.
+            return None;
+        }
+        let members: Vec<_> = self.catalog.voters().collect();
         let reached = links.status().filter(|status| self.is_there(status));
         let replaced = self.replaced_members();
         let reached = reached.map(|status| status.node).filter(|node| !replaced.contains(node));
@@ -271,7 +283,7 @@ impl ShardHost {
             if !replaced.is_empty() {
                 return format!(
                     "no quorum: {there} of {} nodes can be reached with their data, {needed} are needed, and the {} of {} {} new; bring \
-                     back a node or a disk that has data, or, if there is none, start this node with --accept-loss",
+                     back a node or a disk that has data, or, if there is none, see `cluster recover`",
                     members.len(),
                     agreeing(replaced.len(), "disk", "disks"),
                     named(&replaced),
@@ -339,6 +351,9 @@ impl ShardHost {
         }
         let now = self.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
         problems.extend(self.links.iter().filter_map(|links| links.stranger(now)));
+        if let Some(dismissed) = self.dismissed_problem() {
+            problems = vec![dismissed];
+        }
         nodes.sort_by_key(|node| node.node);
         let controller = match &self.cluster {
             None => Some(self.identity.node),
@@ -372,7 +387,7 @@ fn problem_of(status: &PeerStatus, is_there: bool) -> Option<String> {
 }
 
 /// A length of time as people say it.
-fn span(milliseconds: u64) -> String {
+pub(super) fn span(milliseconds: u64) -> String {
     match milliseconds / 1_000 {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),

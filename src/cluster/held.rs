@@ -39,7 +39,7 @@ impl ShardHost {
         let held: Vec<(PartitionId, Offset)> = held.collect();
         let mut news: BTreeMap<Peer, Vec<(PartitionId, Offset)>> = BTreeMap::new();
         for &(id, offset) in &held {
-            let others = self.catalog.wanted_copies(id).into_iter().map(|copy| copy.node);
+            let others = self.catalog.copies(id).into_iter();
             for node in others.filter(|&node| node != self.identity.node) {
                 let peer = self.counterpart(node, id);
                 peer.into_iter().for_each(|peer| news.entry(peer).or_default().push((id, offset)));

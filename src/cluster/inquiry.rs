@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_shard::replica::status::CopyStatus;
-use ringmain_wire::ids::{LeaderEpoch, PartitionId, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, TopicId};
 use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{AskReplicas, Replicas};
@@ -45,7 +45,7 @@ impl ShardHost {
         Some(PartitionReplicas {
             index: id.index,
             leader: node,
-            leader_epoch: self.leader_among(id, &self.catalog.wanted_copies(id)).1,
+            leader_epoch: self.leader_among(id, &self.nodes_with(id)).1,
             replicas: copies.into_iter().map(status).collect(),
         })
     }
@@ -108,7 +108,14 @@ impl ShardHost {
 
     /// The replicas that a partition is to have, of which nothing else is known.
     fn wanted_replicas(&self, id: PartitionId) -> Vec<ReplicaStatus> {
-        let copies = self.catalog.wanted_copies(id).into_iter();
-        copies.map(|copy| ReplicaStatus { node: copy.node, in_sync: false, lag: -1 }).collect()
+        self.nodes_with(id).into_iter().map(|node| ReplicaStatus { node, in_sync: false, lag: -1 }).collect()
+    }
+
+    /// The nodes with a copy of a partition: all members have the metadata.
+    pub(crate) fn nodes_with(&self, id: PartitionId) -> Vec<NodeId> {
+        if id == PartitionId::METADATA {
+            return self.catalog.members().iter().map(|member| member.node).collect();
+        }
+        self.catalog.copies(id)
     }
 }

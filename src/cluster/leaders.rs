@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
-use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 
 use ringmain_shard::reason::Reason;
@@ -84,20 +83,22 @@ impl ShardHost {
     }
 
     /// The same where its copies are known.
-    pub(crate) fn leader_among(
-        &self,
-        id: PartitionId,
-        copies: &[ReplicaId],
-    ) -> (Option<NodeId>, LeaderEpoch) {
+    pub(crate) fn leader_among(&self, id: PartitionId, copies: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
         let here = (Some(self.identity.node), self.leader_epoch);
         let Some(cluster) = &self.cluster else { return here };
         match copies {
             // The only copy is led where it is.
             [] => here,
-            [only] if only.node == self.identity.node => here,
-            [only] => (Some(only.node), LeaderEpoch(-1)),
+            &[only] if id != PartitionId::METADATA && self.catalog.placed(id).is_none() => {
+                match only == self.identity.node {
+                    true if self.catalog.members().contains(&cluster.me) => here,
+                    // A new disk has yet to learn what has moved away since.
+                    true => (None, LeaderEpoch(-1)),
+                    false => (Some(only), LeaderEpoch(-1)),
+                }
+            }
             copies => {
-                let has_copy = copies.iter().any(|copy| copy.node == self.identity.node);
+                let has_copy = copies.contains(&self.identity.node);
                 let is_up = |node: NodeId| {
                     let peer = self.counterpart(node, id);
                     peer.is_some_and(|peer| self.links.as_ref().is_some_and(|links| links.room(peer) > 0))
@@ -106,7 +107,7 @@ impl ShardHost {
                     Some(&(epoch, leader)) if has_copy || leader.is_some_and(is_up) => (leader, epoch),
                     _ if has_copy => (None, LeaderEpoch(-1)),
                     // A node without a copy hears of a new leader later than those that have one: they send on.
-                    _ => (copies.iter().map(|copy| copy.node).find(|&node| is_up(node)), LeaderEpoch(-1)),
+                    _ => (copies.iter().copied().find(|&node| is_up(node)), LeaderEpoch(-1)),
                 }
             }
         }
@@ -321,7 +322,7 @@ mod tests {
         host.note_leaders(&[controller]);
         let nobodys = Reason::NotLeader;
         assert_eq!(serves(&host), (Err(nobodys), Err(nobodys)), "the topic may be another node's");
-        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
         host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
         assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it is this one's");
     }

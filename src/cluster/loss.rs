@@ -6,7 +6,7 @@
 //! none.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::{ReplicaId, Voters};
@@ -19,6 +19,32 @@ use crate::metadata::post::MetadataPost;
 
 /// When the metadata has had a leader for so long, partitions have theirs if they can, and it names all disks that are new.
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+
+/// How people have accepted a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Acceptance {
+    /// At the start of this node.
+    Flag,
+    /// While it runs, and for all nodes at once.
+    Command,
+}
+
+impl Acceptance {
+    const fn words(self) -> &'static str {
+        match self {
+            Self::Flag => "--accept-loss was given",
+            Self::Command => "`cluster recover` was run",
+        }
+    }
+
+    /// What people have to do afterwards.
+    const fn remedy(self) -> &'static str {
+        match self {
+            Self::Flag => "; leave that flag out at the next start",
+            Self::Command => "",
+        }
+    }
+}
 
 impl Founding {
     /// Whether only this node has anything of its cluster: all other members say that they are in none, on disks that it does not know.
@@ -60,10 +86,11 @@ impl ShardHost {
 
     /// On shard 0: goes on without lost disks if people accept that.
     pub(super) fn poll_loss(&mut self) {
-        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.accepts_loss) else { return };
-        let Some(founding) = &cluster.founding else { return };
+        let Some(cluster) = &mut self.cluster else { return };
+        let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
+        let (given, remedy) = (accepted.words(), accepted.remedy());
         if cluster.loss_due.is_some() || cluster.leaders.of(PartitionId::METADATA).is_some() {
-            return self.poll_lost_partitions();
+            return self.poll_lost_partitions(accepted);
         }
         // What a node has said before it stopped says nothing of the disk with which it starts next.
         let is_there =
@@ -76,18 +103,17 @@ impl ShardHost {
             let Some(heirs) = founding.heirs(members) else { return };
             if cluster.replicas.inherit(cluster.now, PartitionId::METADATA, heirs, &self.store) {
                 warn!(
-                    "most disks with the metadata of the cluster are lost, and --accept-loss was given: this node goes on with what it \
-                     has, unless another one has more, which this log names then; if there is still no controller after a minute, \
-                     restart the others with that flag, that one first"
+                    "most disks with the metadata of the cluster are lost, and {given}: this node goes on with what it has, unless \
+                     another one has more, which this log names then; if there is still no controller after a minute, run \
+                     `cluster recover`"
                 );
+                self.note_recovery();
             }
             return;
         }
-        cluster.accepts_loss = false;
-        warn!(
-            "all other nodes have new disks, and --accept-loss was given: this one goes on with what it has; leave that flag out at the \
-             next start"
-        );
+        cluster.accepts_loss = None;
+        warn!("all other nodes have new disks, and {given}: this one goes on with what it has{remedy}");
+        self.note_recovery();
         for shard in 1..self.identity.shards {
             self.peers.metadata_post.push(ShardId(shard), MetadataPost::Forgo);
         }
@@ -95,28 +121,30 @@ impl ShardHost {
     }
 
     /// On shard 0: the metadata has a leader. Partitions may have lost their majorities all the same.
-    fn poll_lost_partitions(&mut self) {
+    fn poll_lost_partitions(&mut self, accepted: Acceptance) {
         let Some(cluster) = &mut self.cluster else { return };
         let due = *cluster.loss_due.get_or_insert(cluster.now + SETTLES_WITHIN);
         if cluster.now < due || !cluster.leaders.are_current() {
             return;
         }
         // What is lost later on, nobody has accepted.
-        cluster.accepts_loss = false;
+        cluster.accepts_loss = None;
         let (here, leaders) = (self.identity.node, &cluster.leaders);
         let is_orphan = |id: PartitionId| {
-            leaders.of(id).is_none() && self.catalog.copies(id).len() > 1 && self.catalog.has_copy(here, id)
+            leaders.of(id).is_none() && self.catalog.is_replicated(id) && self.catalog.has_copy(here, id)
         };
         let lacks_leader = self.catalog.topics().flat_map(|topic| topic.partition_ids()).any(is_orphan);
+        if !lacks_leader && accepted == Acceptance::Command {
+            return;
+        }
         if !lacks_leader {
             return warn!(
                 "--accept-loss changes nothing: all partitions of this node have a leader; leave it out at the next start, or this node \
                  accepts a loss that nobody has looked at"
             );
         }
-        warn!(
-            "--accept-loss was given, and partitions of this node have no leader; leave that flag out at the next start"
-        );
+        warn!("{}, and partitions of this node have no leader{}", accepted.words(), accepted.remedy());
+        self.note_recovery();
         for shard in 1..self.identity.shards {
             self.peers.metadata_post.push(ShardId(shard), MetadataPost::Inherit);
         }
@@ -132,24 +160,24 @@ impl ShardHost {
             let Some(topic) = self.catalog.topic_of(id).filter(|_| cluster.leaders.of(id).is_none()) else {
                 continue;
             };
-            let heirs = self.catalog.wanted_copies(id);
+            let heirs = self.catalog.present_copies(id);
             let nodes = heirs.iter().map(|heir| &heir.node);
             let away = nodes.filter(|node| **node != cluster.me.node && !cluster.replicas.is_heard(**node));
             let away: Vec<NodeId> = away.copied().collect();
             let outcome = if let [node] = away[..] {
                 format!(
                     "nothing is given up, because node {node} may come back with its records: start it, with an empty data directory if \
-                     its disk is lost, and then this one with --accept-loss once more"
+                     its disk is lost, and then run `cluster recover`"
                 )
             } else if !away.is_empty() {
                 format!(
                     "nothing is given up, because {} may come back with their records: start them, those whose disks are lost with \
-                     empty data directories, and then this one with --accept-loss once more",
+                     empty data directories, and then run `cluster recover`",
                     named(&away)
                 )
             } else if cluster.replicas.inherit(cluster.now, id, Voters(heirs), &self.store) {
                 "most disks with a copy are lost; the copy here goes on, unless another node has more, which this log names then; if \
-                 there is still no leader after a minute, restart the other nodes with --accept-loss, that one first"
+                 there is still no leader after a minute, run `cluster recover`"
                     .to_owned()
             } else {
                 "nothing is given up, because most copies that vote are there".to_owned()
@@ -170,8 +198,8 @@ impl ShardHost {
         }
         for (node, names) in ahead {
             warn!(
-                "node {node} has more of {} than this one, which therefore does not go on with what it has in spite of --accept-loss; if \
-                 there is still no leader after a minute, restart node {node} with that flag",
+                "node {node} has more of {} than this one, which therefore does not go on with what it has; if there is still no leader \
+                 after a minute, run `cluster recover`",
                 names.join(", ")
             );
         }
@@ -182,8 +210,11 @@ impl ShardHost {
         let Some(cluster) = &mut self.cluster else { return };
         let me = cluster.me;
         let voters = self.store.partitions().filter_map(Partition::voters).flat_map(|voters| &voters.0);
-        let known = voters.chain(self.catalog.members()).copied();
-        let lost = known.filter(|copy| *copy != me).collect();
+        let first = self.store.partitions().flat_map(|partition| self.catalog.first_voters(partition.id()).0);
+        let known = voters.chain(self.catalog.members()).copied().chain(first);
+        let own = self.store.partitions().filter_map(|partition| cluster.replicas.copy_here(partition.id()));
+        let own: BTreeSet<ReplicaId> = own.chain([me]).collect();
+        let lost = known.filter(|copy| !own.contains(copy)).collect();
         cluster.replicas.forgo(cluster.now, lost, &mut self.store);
     }
 }
@@ -337,7 +368,7 @@ mod tests {
         hear(&mut host, 3, false);
         let told = problems(&host);
         assert!(
-            told.contains("the disks of the nodes 2, 3 are new") && told.contains("--accept-loss"),
+            told.contains("the disks of the nodes 2, 3 are new") && told.contains("cluster recover"),
             "{told}"
         );
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this(), vec![peer(2)]));

@@ -48,6 +48,7 @@ impl ShardHost {
                 cluster.replicas.add(cluster.now, &self.store, id, cluster.me, initial);
             }
         }
+        self.share_throttle();
         let topics: Vec<_> = self.catalog.topics().map(|topic| topic.id).collect();
         for topic in topics {
             let partitions = self.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
@@ -63,16 +64,19 @@ impl ShardHost {
         if self.owner(id) != self.identity.shard {
             return;
         }
+        if self.catalog.placed(id).is_some() {
+            return self.take_up_moved(id);
+        }
         let copies = self.catalog.copies(id);
-        let is_here = copies.iter().any(|copy| copy.node == self.identity.node);
+        let is_here = copies.contains(&self.identity.node);
         let is_new = self.store.partition(id).is_none();
         if copies.is_empty() || is_here && copies.len() == 1 {
             self.store.create(id);
         } else {
             let Some(cluster) = self.cluster.as_mut().filter(|_| is_here) else { return };
             self.store.create_replica(id);
-            cluster.replicas.add(cluster.now, &self.store, id, cluster.me, Voters(copies));
-            cluster.replicas.want(cluster.now, id, Voters(self.catalog.wanted_copies(id)), &self.store);
+            cluster.replicas.add(cluster.now, &self.store, id, cluster.me, self.catalog.first_voters(id));
+            self.want_copies(id);
         }
         if is_new && is_here {
             // A start that finds an older log damaged would else take it for one that has lost all it had: the epoch in which a
@@ -85,7 +89,9 @@ impl ShardHost {
     /// learns that has opened its partitions, which are empty and in the way of reading them there.
     pub(crate) fn leave_to_founder(&mut self, effects: &mut Effects<Mail>) {
         let ids = self.store.partitions().map(Partition::id);
-        let ids = ids.filter(|&id| !self.catalog.has_copy(self.identity.node, id));
+        let ids = ids.filter(|&id| {
+            !self.catalog.has_copy(self.identity.node, id) && self.catalog.placed(id).is_none()
+        });
         for id in ids.collect::<Vec<_>>() {
             self.store.remove(id, effects);
         }
@@ -93,15 +99,18 @@ impl ShardHost {
 
     /// The copies that are wanted follow the members: one whose disk was replaced has another.
     pub(crate) fn want_members(&mut self) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let now = cluster.now;
-        let topics = self.catalog.topics().flat_map(|topic| topic.partition_ids());
-        for id in topics.chain([PartitionId::METADATA]) {
-            let wanted = self.catalog.wanted_copies(id);
-            cluster.replicas.want(now, id, Voters(wanted), &self.store);
-        }
+        let here = self.store.partitions().filter(|partition| partition.is_replicated()).map(Partition::id);
+        here.collect::<Vec<_>>().into_iter().for_each(|id| self.want_copies(id));
         if let (Some(links), Some(id)) = (&mut self.links, self.catalog.cluster()) {
             links.set_cluster(id);
+        }
+    }
+
+    /// Tells the copy of a partition on this shard which others there are to be.
+    pub(super) fn want_copies(&mut self, id: PartitionId) {
+        if let Some(cluster) = &mut self.cluster {
+            let (wanted, mandate) = (Voters(self.catalog.wanted_copies(id)), self.catalog.mandate(id));
+            cluster.replicas.want_by(cluster.now, id, wanted, mandate, &self.store);
         }
     }
 

@@ -9,7 +9,7 @@
 //! no copy here), `watermarks` (readers at the end of a copy), `clients` (those that go there themselves), `listing` (those that ask for
 //! all topics), `knowledge` (topics that others may have deleted), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
 //! (what people are told), `room` (what producers are told of full disks), `loss` (most disks are lost), `returned` (one that its cluster has gone
-//! on without), `set_back` (one that is an older copy).
+//! on without), `set_back` (one that is an older copy), `growth` (nodes that come and go, partitions that move).
 
 pub(crate) mod behind;
 mod clients;
@@ -19,6 +19,7 @@ pub(crate) mod drivers;
 mod echoes;
 mod forwarding;
 mod founding;
+pub(crate) mod growth;
 pub(crate) mod health;
 mod held;
 mod inquiry;
@@ -50,7 +51,7 @@ use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::metadata::placement;
-use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
+use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 
 use clients::Announcements;
 pub(crate) use distant::RemoteReads;
@@ -59,6 +60,7 @@ use forwarding::Forwarded;
 use founding::Founding;
 use health::Watch;
 pub(crate) use leaders::Leaders;
+pub(crate) use loss::Acceptance;
 use remote::RemoteRequests;
 use set_back::{Memory, Past};
 use watermarks::Watermarks;
@@ -93,8 +95,8 @@ pub(crate) struct Cluster {
     memory: Option<Memory>,
     /// How far this node's disk has come, and who knows better.
     pub(crate) past: Past,
-    /// People accept that disks are lost for good, if they are when this node starts.
-    pub(crate) accepts_loss: bool,
+    /// People accept that disks are lost for good, if they are now.
+    pub(crate) accepts_loss: Option<Acceptance>,
     /// The cluster has gone on without what this node has.
     is_given_up: bool,
     /// Partitions with a copy here that would lose records to its leader, and the node of that one, as long as it is not known whether the
@@ -118,9 +120,10 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Of a shard that says `this` of itself, among `peers`.
     pub(crate) fn new(this: &Introduction, peers: impl Iterator<Item = NodeId>, seed: u64) -> Self {
-        let [a, b, c, d, e, f, g, h, ..] = this.disk;
-        let me = ReplicaId { node: this.node, copy: u64::from_le_bytes([a, b, c, d, e, f, g, h]) };
-        let founding = (this.shard == ShardId(0)).then(|| Founding::new(me, peers));
+        let me = ReplicaId { node: this.node, copy: copy_of(this.disk) };
+        // One that was admitted knows its cluster from the start.
+        let founding =
+            (this.shard == ShardId(0)).then(|| Founding::new(me, peers).admitted(this.cluster.is_some()));
         Self {
             me,
             replicas: Replicas::new(this.node, seed ^ u64::from(this.shard.get()) << 48),
@@ -140,7 +143,7 @@ impl Cluster {
             founding,
             memory: (this.shard == ShardId(0)).then(Memory::default),
             past: Past::new(this, seed),
-            accepts_loss: false,
+            accepts_loss: None,
             is_given_up: false,
             held_back: Some(BTreeMap::new()),
             loss_due: None,
@@ -215,7 +218,12 @@ impl ShardHost {
             Kind::DecideUser => self.handle_decide_user(from, frame),
             Kind::DecideAcls => self.handle_decide_acls(from, frame),
             Kind::DecideQuota => self.handle_decide_quota(from, frame),
-            Kind::Alive | Kind::Hello | Kind::Welcome | Kind::Refusal => {}
+            Kind::DecideLayout => self.handle_decide_layout(from, frame),
+            Kind::Site => self.handle_site(from, frame),
+            Kind::Moves => self.handle_moves(now.mono, frame),
+            Kind::GiveWay => self.handle_give_way(frame),
+            Kind::AcceptLoss => self.handle_loss_accepted(),
+            Kind::Alive | Kind::Hello | Kind::Welcome | Kind::Refusal | Kind::Apply | Kind::Admitted => {}
         }
     }
 
@@ -233,6 +241,7 @@ impl ShardHost {
                 self.tell_standing(peer);
                 self.tell_announcements(peer);
                 self.tell_driver(peer);
+                self.tell_site(peer);
             }
             LinkEvent::Lost { peer, loss } => {
                 cluster.backlog.remove(&peer);

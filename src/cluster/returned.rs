@@ -15,7 +15,7 @@ use crate::metadata::catalog::Catalog;
 use crate::metadata::post::MetadataPost;
 
 /// What people are told.
-const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after --accept-loss on another one, so nothing \
+const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \
                         of it is served; stop this node, move that directory away, and start the node with an empty one";
 
 impl ShardHost {
@@ -26,7 +26,9 @@ impl ShardHost {
 
     /// The same as people are told.
     pub(super) fn given_up_problem(&self) -> Option<String> {
-        self.set_back_problem().or_else(|| self.is_given_up().then(|| GIVEN_UP.to_owned()))
+        self.set_back_problem()
+            .or_else(|| self.dismissed_problem())
+            .or_else(|| self.is_given_up().then(|| GIVEN_UP.to_owned()))
     }
 
     /// On shard 0: gives up what this node has if the controller's log lacks changes that were committed, and so are applied here. Says

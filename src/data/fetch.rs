@@ -544,7 +544,7 @@ impl ShardHost {
         if self.awaits_founder() {
             return Err(Reason::NotLeader);
         }
-        let partition = self.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
+        let partition = self.store.partition(id).ok_or_else(|| self.why_absent(id))?;
         // Who names an epoch wants to read from its leader.
         let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
         if is_for_leader && !partition.is_led_here() {

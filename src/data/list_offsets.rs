@@ -200,7 +200,11 @@ impl ShardHost {
             self.store.want_newest_times(partition);
         }
         let Some(here) = self.store.partition(partition) else {
-            return Some(Err(self.why_unknown()));
+            return Some(Err(if self.may_lack_topics() {
+                Reason::NotLeader
+            } else {
+                self.why_absent(partition)
+            }));
         };
         if let Err(code) = check_epoch(here, leader_epoch) {
             return Some(Err(code));
@@ -208,7 +212,7 @@ impl ShardHost {
         // It stood still, or has just heard of a newer leader: others may have committed more. Who leads is known here only when this
         // turn ends.
         let leads = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(partition));
-        let has_lost_it = !here.is_leading() && !leads && self.catalog.copies(partition).len() > 1;
+        let has_lost_it = !here.is_leading() && !leads && self.catalog.is_replicated(partition);
         if position == Position::End && has_lost_it {
             return Some(Err(Reason::NotLeader));
         }
@@ -233,7 +237,7 @@ impl ShardHost {
     /// Whether who asks is another node with a copy: it knows who leads, or soon will, and is not sent on again.
     fn has_copy(&self, asker: Asker, partition: PartitionId) -> bool {
         let Asker::Peer(peer, _) = asker else { return false };
-        self.catalog.copies(partition).iter().any(|copy| copy.node == peer.node)
+        self.catalog.copies(partition).contains(&peer.node)
     }
 
     /// Looks for the first record of a time: in segments behind the one based at `behind`, then in memory.

@@ -203,7 +203,7 @@ impl ShardHost {
         batch: &[u8],
     ) {
         let number = self.requests.next_number();
-        let has_copy = self.catalog.copies(partition).iter().any(|copy| copy.node == peer.node);
+        let has_copy = self.catalog.copies(partition).contains(&peer.node);
         let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
             self.produce_here(now, partition, (acks, Order::ByClient), batch, ticket(number, 0))

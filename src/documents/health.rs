@@ -19,6 +19,9 @@ answers! {
         problems: Vec<String>,
         /// The nodes of its cluster, as this one sees them; none where it is of a release before it could tell.
         nodes: Vec<PeerDocument>,
+        /// Nodes that are leaving and partitions that are moving, and what that waits for, in words.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        under_way: Vec<String>,
     }
 
     /// A node of the cluster.
@@ -48,6 +51,7 @@ impl HealthDocument {
             shards: stats.shards.len(),
             problems,
             nodes: cluster.iter().flat_map(|cluster| &cluster.nodes).map(PeerDocument::new).collect(),
+            under_way: Vec::new(),
         }
     }
 }

@@ -6,7 +6,7 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription, NodeDriver};
 use ringmain_wire::native::messages::{ShardStats, StageLatency, StatsResponse};
 
-use super::answers;
+use super::{LayoutDocument, answers};
 
 answers! {
     /// The cluster's nodes.
@@ -16,6 +16,9 @@ answers! {
         nodes: Vec<NodeDocument>,
         /// The node that decides on topics; null if there is none now, or it is not known.
         controller: Option<u32>,
+        /// Its members and what moves between them, where there are several or were.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        layout: Option<LayoutDocument>,
     }
 
     /// A node.
@@ -92,6 +95,7 @@ impl InfoDocument {
             cluster_id: uuid::Uuid::from_bytes(stats.cluster_id).to_string(),
             nodes: nodes.map(|node| node.driven(drivers)).collect(),
             controller: controller.map(NodeId::get),
+            layout: None,
         }
     }
 }

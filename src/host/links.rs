@@ -7,7 +7,7 @@ use ringmain_wal::checkpoint::LogExtent;
 
 use super::ShardHost;
 use super::mail::Mail;
-use crate::cluster::Cluster;
+use crate::cluster::{Acceptance, Cluster};
 use crate::peer::{Links, Proof};
 
 impl ShardHost {
@@ -16,7 +16,26 @@ impl ShardHost {
     pub fn linked(self, links: Links) -> Self {
         let peers = links.status().map(|status| status.node);
         let cluster = Cluster::new(links.introduction(), peers, self.identity.seed);
-        Self { cluster: Some(cluster), links: Some(links), ..self }
+        let port = links.introduction().ports.first().copied().unwrap_or(0);
+        let mut host = Self { cluster: Some(cluster), links: Some(links), ..self };
+        host.growth.site.port = port;
+        // There is no connection yet that would have to end.
+        host.follow_members(&mut Vec::new());
+        host
+    }
+
+    /// The same; other nodes find it at `host` if that is known, and it is in that rack.
+    #[must_use]
+    pub fn with_site(mut self, host: Option<String>, rack: Option<String>) -> Self {
+        (self.growth.site.host, self.growth.site.rack) = (host.unwrap_or_default(), rack);
+        self
+    }
+
+    /// The same as a node that is alone until another one asks to join it. To be called behind all that is said of other nodes.
+    #[must_use]
+    pub fn alone_for_now(mut self) -> Self {
+        self.growth.dormant = self.cluster.take().map(Box::new);
+        self
     }
 
     /// The same, reading old records for copies on other nodes at so many bytes a second.
@@ -41,7 +60,7 @@ impl ShardHost {
     #[must_use]
     pub fn with_loss_accepted(mut self, is_accepted: bool) -> Self {
         if let Some(cluster) = &mut self.cluster {
-            cluster.accepts_loss = is_accepted;
+            cluster.accepts_loss = is_accepted.then_some(Acceptance::Flag);
         }
         self
     }
@@ -70,8 +89,8 @@ impl ShardHost {
         let Some(links) = &mut self.links else { return Some(event) };
         let Now { mono, .. } = now;
         match event {
-            Event::Accepted { connection, listener: Listener::Peer, encryption, .. } => {
-                links.handle_accepted(mono, connection, Proof::of(encryption.as_ref()), effects);
+            Event::Accepted { connection, listener: Listener::Peer, encryption, ends } => {
+                links.handle_accepted(mono, connection, (Proof::of(encryption.as_ref()), ends), effects);
             }
             Event::Connected { dial, connection, encryption } => {
                 let proof = Proof::of(encryption.as_ref());

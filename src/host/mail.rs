@@ -4,6 +4,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
 use super::post::{LETTERS_MAX, Letter};
@@ -51,6 +52,13 @@ pub enum Question {
     Sizes,
     /// How the metadata log stands.
     Quorum,
+    /// Where partitions are, and what moves.
+    Layout {
+        /// All of them are wanted.
+        with_topics: bool,
+    },
+    /// What has no leader.
+    Loss,
 }
 
 /// What a shard says about itself.
@@ -70,6 +78,10 @@ pub enum ShardReport {
     Sizes(Vec<(PartitionId, u64)>),
     /// Answers [`Question::Quorum`].
     Quorum(MetadataLog),
+    /// Answers [`Question::Layout`].
+    Layout(Box<LayoutResponse>),
+    /// Answers [`Question::Loss`], for partitions that it owns; whether it is the first shard, which knows the rest.
+    Loss(Box<RecoverResponse>, bool),
 }
 
 /// How the metadata log stands.

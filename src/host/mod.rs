@@ -56,10 +56,11 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ShardEndpoint;
 
-pub use crate::metadata::{catalog, config, controller, level, placement};
+pub use crate::metadata::{catalog, config, controller, layout, level, placement};
 
 use crate::cluster::Cluster;
 use crate::cluster::drivers::Drivers;
+use crate::cluster::growth::Growth;
 use crate::cluster::health::full_disk_words;
 use crate::data::PartError;
 use crate::data::fetch_post::FetchPost;
@@ -153,6 +154,7 @@ pub struct ShardHost {
     pub(crate) links: Option<Links>,
     /// On a node that has peers.
     pub(crate) cluster: Option<Cluster>,
+    pub(crate) growth: Growth,
     pub(crate) drivers: Drivers,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) groups: Groups,
@@ -206,6 +208,7 @@ impl ShardHost {
         Self {
             leader_epoch: store.leader_epoch,
             store: Store::new(store, partitions),
+            growth: Growth::new(&catalog),
             catalog,
             damaged,
             controller: is_first.then(|| Controller::new(identity.seed)),
@@ -527,6 +530,7 @@ impl Host for ShardHost {
         self.poll_life(now.mono, effects);
         self.resume_portions(now, effects);
         self.poll_cluster(now.mono, effects);
+        self.poll_growth(now, effects);
         self.answer_changes_without_room(now.mono, effects);
         // It decides on what is applied, which may have changed just now.
         self.poll_controller(now.wall, effects);
@@ -574,6 +578,7 @@ impl Host for ShardHost {
             self.throttling.deadline(self.catalog.quotas()),
             self.controller.as_ref().and_then(Controller::deadline),
             self.turns.deadline(),
+            self.growth.deadline(),
             former_logs.and_then(FormerLogRemoval::deadline),
             self.links.as_ref().and_then(Links::deadline),
             self.cluster.as_ref().and_then(Cluster::deadline),

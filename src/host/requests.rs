@@ -13,6 +13,7 @@ use super::connection::Segment;
 use super::mail::RequestNumber;
 use super::reply::Reply;
 use super::stats::StatsGather;
+use crate::cluster::growth::Admitting;
 use crate::data::gathering::{Tally, Telling};
 use crate::data::list_offsets::{ListingOffsets, LocalListOffsets, TimeSearch};
 use crate::data::partition_tasks::{LocalTasks, TaskGather};
@@ -77,6 +78,10 @@ pub(crate) enum Waiting {
         /// and that one's request.
         request: u64,
     },
+    /// The same for a node that wants to join.
+    Admission(Admitting),
+    /// The same for what the cluster does by itself.
+    Steward,
     /// What other shards hold and have done.
     Stats(StatsGather),
     /// A block of producer ids.

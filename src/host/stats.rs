@@ -5,6 +5,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{MemoryOwner, StoreCounters};
 use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
 
 use super::ShardHost;
@@ -36,6 +37,8 @@ pub(crate) struct ShardReports {
     /// Bytes of batches of each partition.
     pub(crate) sizes: Vec<(PartitionId, u64)>,
     pub(crate) metadata: MetadataLog,
+    pub(crate) layout: Box<LayoutResponse>,
+    pub(crate) loss: Box<RecoverResponse>,
 }
 
 /// What is counted in one way through all partitions.
@@ -120,6 +123,13 @@ impl ShardHost {
             ShardReport::Drivers(drivers) => gather.reports.drivers = drivers,
             ShardReport::Sizes(sizes) => gather.reports.sizes.extend(sizes),
             ShardReport::Quorum(log) => gather.reports.metadata = log,
+            ShardReport::Layout(layout) => gather.reports.layout = layout,
+            ShardReport::Loss(mut loss, is_first) => {
+                if is_first {
+                    core::mem::swap(&mut gather.reports.loss, &mut loss);
+                }
+                gather.reports.loss.partitions.append(&mut loss.partitions);
+            }
         }
         gather.missing -= 1;
         if gather.missing > 0 {
@@ -145,6 +155,12 @@ impl ShardHost {
             Question::Cluster => ShardReport::Cluster(self.describe_cluster()),
             Question::Drivers => ShardReport::Drivers(self.describe_drivers()),
             Question::Quorum => ShardReport::Quorum(self.metadata_log()),
+            Question::Layout { with_topics } => {
+                ShardReport::Layout(Box::new(self.describe_layout(with_topics)))
+            }
+            Question::Loss => {
+                ShardReport::Loss(Box::new(self.describe_loss()), self.identity.shard == ShardId(0))
+            }
         }
     }
 
@@ -248,6 +264,8 @@ impl ShardHost {
             ("partitions_without_leader", self.leaderless()),
             ("partitions_under_replicated", self.under_replicated()),
             ("partitions_catching_up", self.catching_up()),
+            ("partitions_moving", self.moving_here()),
+            ("moved_bytes_total", self.moved_bytes()),
             ("metadata_level", self.metadata_level().get().into()),
             ("outside_cluster", u64::from(self.is_outside_cluster())),
             ("nodes_unreachable", self.unreachable_nodes()),

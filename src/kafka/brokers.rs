@@ -21,6 +21,7 @@ pub(super) struct Broker {
     pub(super) id: i32,
     pub(super) host: Cow<'static, str>,
     pub(super) port: i32,
+    pub(super) rack: Option<Cow<'static, str>>,
 }
 
 /// Those of one answer.
@@ -47,7 +48,7 @@ pub(super) struct Place {
     /// -1 where that is not known.
     pub(super) leader_epoch: i32,
     pub(super) replicas: Vec<i32>,
-    /// Those on brokers that can be reached.
+    /// Those on brokers that can be reached, but for those that are being filled for a move.
     pub(super) live: Vec<i32>,
     /// The others.
     pub(super) offline: Vec<i32>,
@@ -66,11 +67,20 @@ pub(super) fn broker_id(node: NodeId) -> i32 {
     i32::try_from(node.get()).unwrap_or(i32::MAX)
 }
 
-fn broker_at(node: NodeId, (host, port): (&str, u16)) -> Broker {
-    Broker { id: broker_id(node), host: Cow::Owned(host.to_owned()), port: port.into() }
-}
-
 impl ShardHost {
+    fn broker_at(&self, node: NodeId, (host, port): (&str, u16)) -> Broker {
+        Broker {
+            id: broker_id(node),
+            host: Cow::Owned(host.to_owned()),
+            port: port.into(),
+            rack: self.told_rack(node),
+        }
+    }
+
+    fn told_rack(&self, node: NodeId) -> Option<Cow<'static, str>> {
+        self.rack_of(node).map(|rack| Cow::Owned(rack.to_owned()))
+    }
+
     /// This broker, as the client of a connection is told of it.
     pub(super) fn this_broker(&self, from: &Requester) -> Broker {
         let (host, port) = self.kafka.told_at(from.listener);
@@ -79,12 +89,13 @@ impl ShardHost {
             (None, Some(address)) => address.to_string().into(),
             (None, None) => Cow::Borrowed("localhost"),
         };
-        Broker { id: self.kafka_node_id(), host, port: port.into() }
+        Broker { id: self.kafka_node_id(), host, port: port.into(), rack: self.told_rack(self.identity.node) }
     }
 
     /// All brokers that the client of a connection can reach, this one among them.
     pub(super) fn brokers(&self, from: &Requester) -> Brokers {
-        let other = |node: NodeId| Some((node, broker_at(node, self.kafka_address(node, from.listener)?)));
+        let other =
+            |node: NodeId| Some((node, self.broker_at(node, self.kafka_address(node, from.listener)?)));
         let this = (self.identity.node, self.this_broker(from));
         Brokers(self.other_members().filter_map(other).chain([this]).collect())
     }
@@ -94,7 +105,8 @@ impl ShardHost {
     ///
     /// Java's client asks on where it is connected, as long as that broker is named: it would stay until the others are heard again.
     pub(super) fn brokers_to_go_to(&self, listener: Listener) -> Option<Brokers> {
-        let other = |node: NodeId| Some((node, broker_at(node, self.last_kafka_address(node, listener)?)));
+        let other =
+            |node: NodeId| Some((node, self.broker_at(node, self.last_kafka_address(node, listener)?)));
         let is_left_out = self.is_outside_cluster();
         let others = || {
             // Without a cluster there are no members, but those that it looks for.
@@ -122,18 +134,21 @@ impl ShardHost {
     pub(super) fn place_of(&self, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
         let copies = topic.copies(id.index);
         let (leader, epoch) = self.known_leader_among(id, &copies);
-        let leader = leader.and_then(|node| brokers.of(node));
+        // Tools take a move for done when the new copies are in sync.
+        let settled = self.catalog.layout().moving().contains(&id).then(|| topic.places.settled(id.index));
         // Where there is no cluster, all is here.
-        let nodes =
-            copies.iter().map(|copy| copy.node).chain(copies.is_empty().then_some(self.identity.node));
+        let nodes = copies.iter().copied().chain(copies.is_empty().then_some(self.identity.node));
         let (mut replicas, mut live, mut offline) =
             (Vec::with_capacity(copies.len().max(1)), Vec::new(), Vec::new());
         for node in nodes {
             replicas.push(broker_id(node));
-            let is_live = brokers.of(node).is_some();
-            if is_live { &mut live } else { &mut offline }.push(broker_id(node));
+            if brokers.of(node).is_none() {
+                offline.push(broker_id(node));
+            } else if settled.as_ref().is_none_or(|settled| settled.contains(&node) || leader == Some(node)) {
+                live.push(broker_id(node));
+            }
         }
-        let leader_id = leader.map_or(-1, |broker| broker.id);
+        let leader_id = leader.and_then(|node| brokers.of(node)).map_or(-1, |broker| broker.id);
         Place { leader_id, leader_epoch: epoch.get(), replicas, live, offline }
     }
 
@@ -150,14 +165,25 @@ impl ShardHost {
 
     /// Nobody is asked about partitions that another broker leads: the client of a connection goes there itself.
     pub(super) fn refuse_led_elsewhere(&self, from: &Requester, topics: &mut Topics) {
+        self.refuse_led_elsewhere_unless(from, topics, |_| false);
+    }
+
+    /// The same but for those that have a leader and are served here all the same.
+    pub(super) fn refuse_led_elsewhere_unless(
+        &self,
+        from: &Requester,
+        topics: &mut Topics,
+        is_served: impl Fn(PartitionId) -> bool,
+    ) {
         if self.cluster.is_none() {
             return;
         }
         let ids =
             topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
         let led_by_other = self.led_by_other();
+        let refused = |id| led_by_other(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
         let elsewhere: Vec<_> =
-            ids.enumerate().filter_map(|(place, id)| Some((place, led_by_other(id)?))).collect();
+            ids.enumerate().filter_map(|(place, id)| Some((place, refused(id)?))).collect();
         if elsewhere.is_empty() {
             return;
         }

@@ -85,7 +85,7 @@ impl ShardHost {
         if check_name(topic.name).is_err() {
             return Err(Refused::new(KafkaError::InvalidTopic, invalid_name(topic.name)));
         }
-        let nodes = i16::try_from(self.catalog.members().len()).unwrap_or(i16::MAX).max(1);
+        let nodes = i16::try_from(self.catalog.staying().count()).unwrap_or(i16::MAX).max(1);
         let (partitions, replication_factor) = if topic.assignments.is_empty() {
             let partitions = match topic.num_partitions {
                 -1 => self.kafka.partitions,

@@ -37,6 +37,7 @@ impl ShardHost {
             broker_id: broker.id,
             host: broker.host.clone(),
             port: broker.port,
+            rack: broker.rack.clone(),
             ..Default::default()
         };
         let is_asked = request.include_cluster_authorized_operations;

@@ -15,14 +15,14 @@ use super::errors::Refused;
 use super::long_lists::LongList;
 use super::needs::Needs;
 use super::settings_told::{self, DescribedSetting, Kind};
-use super::{Asked, Closing, REQUEST_BYTES_MAX};
+use super::{Asked, Closing, REQUEST_BYTES_MAX, throttles};
 use crate::access::permissions;
 use crate::groups::Allowance;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
-use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
+use crate::metadata::controller::replicas_by_default;
 use crate::metadata::group_settings::GROUP_SETTINGS;
 
 /// What has settings, in Kafka's numbers.
@@ -147,8 +147,8 @@ impl ShardHost {
                     None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
                 },
             },
-            // The defaults of the whole cluster: nobody has set any.
-            BROKER if name.is_empty() => Ok(Vec::new()),
+            // The defaults of the whole cluster.
+            BROKER if name.is_empty() => Ok(throttles::told(&self.catalog, None).collect()),
             GROUP if name.is_empty() => {
                 Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
             }
@@ -160,7 +160,8 @@ impl ShardHost {
                 Ok(told.collect())
             }
             BROKER if name == self.kafka_node_id().to_string() => {
-                Ok(settings_told::of_broker(self.started_with(from)))
+                let throttles = throttles::told(&self.catalog, Some(self.identity.node));
+                Ok(settings_told::of_broker(self.started_with(from)).into_iter().chain(throttles).collect())
             }
             BROKER => {
                 let this = self.kafka_node_id();
@@ -174,10 +175,10 @@ impl ShardHost {
 
     fn started_with(&self, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
         let node = self.kafka_node_id().to_string();
-        let Broker { host, port, .. } = self.this_broker(from);
+        let Broker { host, port, rack, .. } = self.this_broker(from);
         let listener = format!("PLAINTEXT://{host}:{port}");
-        let replicas = self.catalog.members().len().clamp(1, REPLICATION_FACTOR_DEFAULT.into());
-        vec![
+        let replicas = replicas_by_default(&self.catalog);
+        let mut settings = vec![
             ("advertised.listeners", Kind::List, listener.into()),
             ("auto.create.topics.enable", Kind::Boolean, self.kafka.auto_create_topics.to_string().into()),
             ("broker.id", Kind::Int, node.clone().into()),
@@ -194,7 +195,9 @@ impl ShardHost {
             // By this programs tell which broker it is: all else is as Kafka has it.
             ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
             ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
-        ]
+        ];
+        settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));
+        settings
     }
 }
 

@@ -45,14 +45,14 @@ impl ShardHost {
 
     /// Shard 0 and the other nodes have told how the log stands.
     pub(super) fn quorum(&self, brokers: &Brokers, log: &MetadataLog) -> DescribeQuorumResponse<'static> {
-        let members = self.catalog.members();
-        let (leader, epoch) = self.leader_among(PartitionId::METADATA, members);
+        let members = self.nodes_with(PartitionId::METADATA);
+        let (leader, epoch) = self.leader_among(PartitionId::METADATA, &members);
         // Without a cluster, or while nobody leads, nothing is told but who has a copy.
         let unheard = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
         let known = log.replicas.iter().max_by_key(|replicas| replicas.leader_epoch);
         let replicas = match known {
             Some(known) => known.replicas.clone(),
-            None => members.iter().map(|member| unheard(member.node)).collect(),
+            None => members.iter().copied().map(unheard).collect(),
         };
         let state = |replica: &ReplicaStatus| ReplicaState {
             replica_id: broker_id(replica.node),
@@ -61,11 +61,15 @@ impl ShardHost {
             last_caught_up_timestamp: -1,
             ..Default::default()
         };
+        let votes = |replica: &&ReplicaStatus| {
+            members.is_empty() || self.catalog.voters().any(|voter| voter.node == replica.node)
+        };
         let partition = PartitionData {
             leader_id: leader.map_or(-1, broker_id),
             leader_epoch: known.map_or(epoch, |known| known.leader_epoch).get(),
             high_watermark: log.high_watermark.get(),
-            current_voters: replicas.iter().map(state).collect(),
+            current_voters: replicas.iter().filter(votes).map(state).collect(),
+            observers: replicas.iter().filter(|replica| !votes(replica)).map(state).collect(),
             ..Default::default()
         };
         let listener = |broker: &Broker| Listener {

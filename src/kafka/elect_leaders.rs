@@ -1,10 +1,11 @@
-//! ElectLeaders: brings partitions back to the brokers that they were placed on first. Who leads is up to the copies of a
-//! partition, so this only tells whether that is so.
+//! ElectLeaders: the first copies of partitions are to lead now. They do so by themselves once they have kept up for some seconds.
 
+use core::time::Duration;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::elect_leaders::{
@@ -12,11 +13,34 @@ use ringmain_wire::kafka::elect_leaders::{
 };
 
 use super::errors::Refused;
+use super::form::{Form, Kept};
 use super::{Asked, Closing};
 use crate::access::permissions::Kind;
 use crate::host::ShardHost;
+use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+
+/// The first copy is to lead; the other kind of election would take one that lacks records.
+const PREFERRED: i8 = 0;
+/// A copy that can lead does within this time.
+const ELECTED_WITHIN: Duration = Duration::from_secs(3);
+
+/// A client that waits until others lead.
+#[derive(Debug)]
+pub(crate) struct Electing {
+    key: AnswerKey,
+    form: Form,
+    outcomes: Outcomes,
+    until: Mono,
+}
+
+/// By topic: each partition that is to get another leader, or what is said of it.
+type Outcomes = BTreeMap<String, Vec<(i32, Result<PartitionId, Refused>)>>;
+
+fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
+    outcomes.values().flatten().filter_map(|(_, outcome)| outcome.as_ref().ok().copied())
+}
 
 /// Who may not do that hears so of each partition: version 0 has no other place for it.
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
@@ -44,60 +68,113 @@ impl ShardHost {
         _effects: &mut Effects<Mail>,
     ) -> Result<Flow, Closing> {
         let request: ElectLeadersRequest<'_> = asked.decode()?;
-        let mut results: BTreeMap<String, Vec<PartitionResult<'static>>> = BTreeMap::new();
+        let election = |topic: &str, index| (index, self.election(topic, index, request.election_type));
+        let mut outcomes = Outcomes::new();
         match &request.topic_partitions {
             Some(topics) => {
                 for topic in topics {
-                    let outcomes = topic.partitions.iter().map(|&index| self.election(topic.topic, index));
-                    results.entry(topic.topic.to_owned()).or_default().extend(outcomes);
+                    let asked = topic.partitions.iter().map(|&index| election(topic.topic, index));
+                    outcomes.entry(topic.topic.to_owned()).or_default().extend(asked);
                 }
             }
             // Of all partitions only those are told for which something was to be done.
             None => {
                 for topic in self.catalog.topics() {
-                    let indexes = 0..topic.partitions.cast_signed();
-                    let outcomes = indexes.map(|index| self.election(&topic.name, index));
-                    let wanted =
-                        outcomes.filter(|outcome| outcome.error_code != KafkaError::ElectionNotNeeded);
-                    let wanted: Vec<_> = wanted.collect();
-                    if !wanted.is_empty() {
-                        results.insert(topic.name.clone(), wanted);
+                    let mut all: Vec<_> = (0..topic.partitions.cast_signed())
+                        .map(|index| election(&topic.name, index))
+                        .collect();
+                    all.retain(|(_, outcome)| {
+                        !outcome.as_ref().is_err_and(|refused| refused.code == KafkaError::ElectionNotNeeded)
+                    });
+                    if !all.is_empty() {
+                        outcomes.insert(topic.name.clone(), all);
                     }
                 }
             }
         }
-        let result =
-            |(topic, partition_result)| ReplicaElectionResult { topic: Cow::Owned(topic), partition_result };
-        let replica_election_results = results.into_iter().map(result).collect();
-        Ok(self.respond(asked, &ElectLeadersResponse { replica_election_results, ..Default::default() }))
+        let partitions: Vec<PartitionId> = awaited(&outcomes).collect();
+        if partitions.is_empty() {
+            return Ok(self.respond(asked, &self.elected(outcomes)));
+        }
+        let Some(connection) = self.connections.get_mut(&asked.from.connection) else {
+            return Ok(Flow::Next);
+        };
+        let (key, form) = (connection.reserve_answer(), asked.form(Kept::Nothing));
+        let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+        self.growth.electing.push(Electing {
+            key,
+            form,
+            outcomes,
+            until: asked.now.mono + timeout.min(ELECTED_WITHIN),
+        });
+        self.ask_to_give_way(&partitions);
+        Ok(Flow::Next)
     }
 
-    fn election(&self, topic: &str, partition_id: i32) -> PartitionResult<'static> {
+    /// Answers who has waited, when the others lead or time is up.
+    pub(crate) fn poll_electing(&mut self, now: Mono) {
+        for electing in core::mem::take(&mut self.growth.electing) {
+            let is_waiting = awaited(&electing.outcomes).any(|id| !self.is_led_by_first(id));
+            if is_waiting && now < electing.until && self.life.is_serving() {
+                self.growth.electing.push(electing);
+            } else {
+                let bytes = electing.form.encode(&self.elected(electing.outcomes));
+                self.answer_own(electing.key, bytes);
+            }
+        }
+    }
+
+    fn is_led_by_first(&self, id: PartitionId) -> bool {
+        let first = self.catalog.target(id).first().copied().unwrap_or(self.identity.node);
+        self.known_leader(id).0 == Some(first)
+    }
+
+    fn election(&self, topic: &str, partition_id: i32, kind: i8) -> Result<PartitionId, Refused> {
         let known = self.catalog.by_name(topic);
         let id = known.map(|topic| PartitionId::new(topic.id, PartitionIndex(partition_id.cast_unsigned())));
-        let (error_code, message) = match id.filter(|&id| self.catalog.topic_of(id).is_some()) {
+        let Some(id) = id.filter(|&id| self.catalog.topic_of(id).is_some()) else {
             // Without the name: it can have 32 KiB, and stand in front of 100,000 partitions.
-            None => {
-                let message = "This server does not host this topic-partition.";
-                let refused = Refused::new(KafkaError::UnknownTopicOrPartition, message);
-                let Refused { code, message } = self.unless_known_elsewhere(refused);
-                (code, message)
-            }
-            Some(id) => {
-                let first =
-                    self.catalog.wanted_copies(id).first().map_or(self.identity.node, |copy| copy.node);
-                if self.known_leader(id).0 == Some(first) {
-                    let message = "Leader election not needed for topic partition.".to_owned();
-                    (KafkaError::ElectionNotNeeded, message)
-                } else {
-                    let message = format!(
-                        "Another broker than {first} leads; it goes on until it stops or is lost, and cannot be told to give way."
-                    );
-                    (KafkaError::PreferredLeaderNotAvailable, message)
-                }
-            }
+            let message = "This server does not host this topic-partition.";
+            return Err(
+                self.unless_known_elsewhere(Refused::new(KafkaError::UnknownTopicOrPartition, message))
+            );
         };
-        PartitionResult { partition_id, error_code, error_message: Some(message.into()) }
+        if self.is_led_by_first(id) || kind != PREFERRED && self.known_leader(id).0.is_some() {
+            return Err(Refused::new(
+                KafkaError::ElectionNotNeeded,
+                "Leader election not needed for topic partition.",
+            ));
+        }
+        if kind != PREFERRED {
+            let message =
+                "A partition goes on without most of its copies only with `ringmain cluster recover`.";
+            return Err(Refused::new(KafkaError::EligibleLeadersNotAvailable, message));
+        }
+        Ok(id)
+    }
+
+    fn elected(&self, outcomes: Outcomes) -> ElectLeadersResponse<'static> {
+        let partition = |(partition_id, outcome): (i32, Result<PartitionId, Refused>)| {
+            let refused = match outcome {
+                Ok(id) if self.is_led_by_first(id) => None,
+                Ok(_) => Some(Refused::new(
+                    KafkaError::PreferredLeaderNotAvailable,
+                    "The preferred leader was not available.",
+                )),
+                Err(refused) => Some(refused),
+            };
+            let (code, error_message) =
+                refused.map(|Refused { code, message }| (code, Cow::Owned(message))).unzip();
+            PartitionResult { partition_id, error_code: code.unwrap_or_default(), error_message }
+        };
+        let topic = |(topic, partitions): (String, Vec<_>)| ReplicaElectionResult {
+            topic: Cow::Owned(topic),
+            partition_result: partitions.into_iter().map(partition).collect(),
+        };
+        ElectLeadersResponse {
+            replica_election_results: outcomes.into_iter().map(topic).collect(),
+            ..Default::default()
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 use super::brokers::Broker;
 use super::errors::code_of;
 use super::form::Kept;
+use super::nearest::Server;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
@@ -54,7 +55,7 @@ impl ShardHost {
             }
         };
         let mut topics = Topics::new(request.topics.iter().map(of));
-        self.refuse_led_elsewhere(asked.from, &mut topics);
+        self.refuse_led_elsewhere_unless(asked.from, &mut topics, |id| self.is_near(id, request.rack_id));
         let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
             wanted.partitions.iter().map(|part| FetchPart {
                 partition: topic.partition(part.partition),
@@ -64,12 +65,14 @@ impl ShardHost {
                 from_leader: true,
             })
         });
-        let parts: Vec<FetchPart> = topics.accepted(parts);
+        let mut parts: Vec<FetchPart> = topics.accepted(parts);
+        topics.servers = self.choose_servers(asked.from, request.rack_id, &mut parts);
         if parts.is_empty() {
             return Ok(self.respond(asked, &topics.fetched(&[], false)));
         }
-        // An error is told at once.
-        let wait_max = if parts.len() < topics.partitions() { 0 } else { request.max_wait_ms };
+        // An error is told at once, and so is another broker.
+        let is_sent_on = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
+        let wait_max = if parts.len() < topics.partitions() || is_sent_on { 0 } else { request.max_wait_ms };
         let wanted = FetchRequest {
             wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
@@ -85,28 +88,39 @@ impl ShardHost {
 impl Topics {
     /// The answer but for the records, which are sent from where they lie.
     pub(super) fn fetched<'a>(&'a self, parts: &[FetchedPart], committed_only: bool) -> FetchResponse<'a> {
-        let partition = |topic: &Topic, partition_index, part: Result<&FetchedPart, PartRefused>| match part {
-            Ok(part) => PartitionData {
-                partition_index,
-                error_code: part.error.map_or(KafkaError::None, |reason| fetch_error(topic, reason)),
-                high_watermark: part.high_watermark.get(),
-                last_stable_offset: part.high_watermark.get(),
-                log_start_offset: part.log_start.get(),
-                aborted_transactions: committed_only.then(Vec::new),
-                records: Records::Apart(
-                    u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
-                ),
-                ..Default::default()
-            },
-            Err(PartRefused { code, leader: (leader_id, leader_epoch) }) => PartitionData {
-                partition_index,
-                error_code: code,
-                high_watermark: -1,
-                current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
-                preferred_read_replica: -1,
-                ..Default::default()
-            },
-        };
+        let partition =
+            |topic: &Topic, partition_index, part: Result<(&FetchedPart, Server), PartRefused>| match part {
+                Ok((part, server)) => PartitionData {
+                    partition_index,
+                    error_code: match (part.error, server) {
+                        (Some(reason), _) => fetch_error(topic, reason),
+                        (None, Server::Follower(offset)) if offset > part.high_watermark => {
+                            KafkaError::OffsetNotAvailable
+                        }
+                        (None, _) => KafkaError::None,
+                    },
+                    preferred_read_replica: match (part.error, server) {
+                        (None, Server::Other(broker)) => broker,
+                        _ => -1,
+                    },
+                    high_watermark: part.high_watermark.get(),
+                    last_stable_offset: part.high_watermark.get(),
+                    log_start_offset: part.log_start.get(),
+                    aborted_transactions: committed_only.then(Vec::new),
+                    records: Records::Apart(
+                        u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
+                    ),
+                    ..Default::default()
+                },
+                Err(PartRefused { code, leader: (leader_id, leader_epoch) }) => PartitionData {
+                    partition_index,
+                    error_code: code,
+                    high_watermark: -1,
+                    current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
+                    preferred_read_replica: -1,
+                    ..Default::default()
+                },
+            };
         let topic = |topic: &'a Topic, partitions| FetchableTopicResponse {
             topic: topic.told_name(),
             topic_id: topic.id,
@@ -116,10 +130,11 @@ impl Topics {
             node_id: broker.id,
             host: broker.host.clone(),
             port: broker.port,
-            rack: None,
+            rack: broker.rack.clone(),
         };
+        let servers = self.servers.iter().copied().chain(core::iter::repeat(Server::Leader));
         FetchResponse {
-            responses: self.answers(parts, partition, topic),
+            responses: self.answers(parts.iter().zip(servers), partition, topic),
             node_endpoints: self.leaders().map(endpoint).collect(),
             ..Default::default()
         }

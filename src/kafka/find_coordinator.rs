@@ -30,7 +30,7 @@ impl ShardHost {
         let brokers = self.brokers(asked.from);
         let mut is_unknown = false;
         let mut find = |key: &str| match self.coordinator(asked, request.key_type, key, &brokers) {
-            Ok(Broker { id, host, port }) => (*id, host.clone(), *port, KafkaError::None),
+            Ok(Broker { id, host, port, .. }) => (*id, host.clone(), *port, KafkaError::None),
             Err(code) => {
                 is_unknown |= code == KafkaError::CoordinatorNotAvailable;
                 (-1, "".into(), -1, code)

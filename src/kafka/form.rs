@@ -6,6 +6,7 @@ use ringmain_wire::kafka::Response;
 use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
 use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
 
+use super::alter_partition_reassignments::Reassigning;
 use super::brokers::Brokers;
 use super::create_partitions::Raising;
 use super::create_topics::Creating;
@@ -55,6 +56,7 @@ pub(super) enum Kept {
     CreatePartitions(Raising),
     AlterConfigs(Changing),
     IncrementalAlterConfigs(Changing),
+    Reassign(Reassigning),
     AlterUsers(users::Changing),
     AlterQuotas(alter_client_quotas::Changing),
     CreateAcls(acls::Creating),
@@ -191,6 +193,7 @@ impl ShardHost {
             Kept::IncrementalAlterConfigs(changing) => {
                 form.encode(&incremental_alter_configs::response(changing, decisions))
             }
+            Kept::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
             Kept::AlterUsers(changing) => form.encode(&changing.response(decisions)),
             Kept::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
             Kept::CreateAcls(creating) => form.encode(&creating.response(&decisions)),

@@ -1,10 +1,17 @@
-//! ListPartitionReassignments: partitions stay where they are, so none is ever on its way.
+//! ListPartitionReassignments: the partitions that are on their way.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::list_partition_reassignments::{
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
+    OngoingTopicReassignment,
 };
 
+use super::brokers::broker_id;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -16,7 +23,43 @@ impl ShardHost {
         asked: &Asked<'_>,
         _effects: &mut Effects<Mail>,
     ) -> Result<Flow, Closing> {
-        asked.decode::<ListPartitionReassignmentsRequest<'_>>()?;
-        Ok(self.respond(asked, &ListPartitionReassignmentsResponse::default()))
+        let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
+        if self.refuse_to_list().is_some() {
+            // Who heard that nothing moves would take the throttles away.
+            let error_code = KafkaError::NotController;
+            return Ok(
+                self.respond(asked, &ListPartitionReassignmentsResponse { error_code, ..Default::default() })
+            );
+        }
+        let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+            topics
+                .iter()
+                .flat_map(|topic| topic.partition_indexes.iter().map(|&index| (topic.name, index)))
+                .collect()
+        });
+        let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+        for &id in self.catalog.layout().moving() {
+            let Some(topic) = self.catalog.topic_of(id) else { continue };
+            let (name, partition_index) = (topic.name.as_str(), id.index.get().cast_signed());
+            if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(name, partition_index))) {
+                continue;
+            }
+            let copies = topic.copies(id.index);
+            let but = |nodes: &[NodeId]| {
+                copies.iter().filter(|node| !nodes.contains(node)).copied().map(broker_id).collect()
+            };
+            topics.entry(name).or_default().push(OngoingPartitionReassignment {
+                partition_index,
+                replicas: but(&[]),
+                adding_replicas: but(&topic.places.settled(id.index)),
+                removing_replicas: but(&topic.places.target(id.index)),
+            });
+        }
+        let topic = |(name, partitions): (&str, _)| OngoingTopicReassignment {
+            name: Cow::Owned(name.to_owned()),
+            partitions,
+        };
+        let topics = topics.into_iter().map(topic).collect();
+        Ok(self.respond(asked, &ListPartitionReassignmentsResponse { topics, ..Default::default() }))
     }
 }

@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn a_node_that_is_cut_off_sends_clients_to_the_others() {
         let mut host = one_of_three();
-        let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+        let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
         host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
         let create = |id, name: &str, replication_factor| Change::CreateTopic {
             id: TopicId([id; 16]),

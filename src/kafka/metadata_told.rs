@@ -210,7 +210,7 @@ impl LongList for Told {
             node_id: broker.id,
             host: broker.host.clone(),
             port: broker.port,
-            rack: None,
+            rack: broker.rack.clone(),
         };
         let others = if told.count() > 0 {
             host.brokers_to_go_to(self.from.listener).filter(|_| !self.leads_any)

@@ -4,6 +4,8 @@
 mod acls;
 mod alter_client_quotas;
 mod alter_configs;
+mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
 mod api_versions;
 mod brokers;
 mod consumer_group_describe;
@@ -40,6 +42,7 @@ mod list_partition_reassignments;
 mod long_lists;
 mod metadata;
 mod metadata_told;
+mod nearest;
 mod needs;
 mod offset_commit;
 mod offset_delete;
@@ -62,6 +65,7 @@ mod sought;
 mod sync_group;
 #[cfg(test)]
 mod testing;
+mod throttles;
 mod topics;
 mod users;
 
@@ -84,6 +88,7 @@ use crate::wrong_port::{KNOWN_BY_BYTES, Speech};
 use needs::Needs;
 
 pub(crate) use disk_room::DiskRoom;
+pub(crate) use elect_leaders::Electing;
 pub(crate) use form::Form;
 pub(crate) use init_producer_id::RefusedTransactions;
 pub(crate) use portions::Portions;

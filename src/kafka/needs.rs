@@ -1,5 +1,6 @@
 //! What the APIs need permission for, as their rows say. Who lacks it is answered as by Kafka, before anybody else hears of the request.
 
+use ringmain_wire::kafka::alter_partition_reassignments::AlterPartitionReassignmentsResponse;
 use ringmain_wire::kafka::describe_acls::DescribeAclsResponse;
 use ringmain_wire::kafka::describe_client_quotas::DescribeClientQuotasResponse;
 use ringmain_wire::kafka::describe_log_dirs::DescribeLogDirsResponse;
@@ -99,6 +100,7 @@ refuse_with! {
     refuse_acls: DescribeAclsResponse,
     refuse_config_resources: ListConfigResourcesResponse,
     refuse_log_dirs: DescribeLogDirsResponse,
+    refuse_moves: AlterPartitionReassignmentsResponse,
     refuse_quorum: DescribeQuorumResponse,
     refuse_quotas: DescribeClientQuotasResponse,
     refuse_reassignments: ListPartitionReassignmentsResponse,

@@ -188,7 +188,7 @@ impl Topics {
             node_id: broker.id,
             host: broker.host.clone(),
             port: broker.port,
-            rack: None,
+            rack: broker.rack.clone(),
         };
         ProduceResponse {
             responses: self.answers(parts, partition, topic),

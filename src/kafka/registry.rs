@@ -6,7 +6,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::Api;
 
 use super::needs::{self, Needs};
-use super::{Asked, Closing, acls, alter_client_quotas, elect_leaders, users};
+use super::{Asked, Closing, acls, alter_client_quotas, alter_replica_log_dirs, elect_leaders, users};
 use crate::access::permissions::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -178,6 +178,12 @@ pub(super) const ROWS: &[Row] = &[
         handle: ShardHost::kafka_alter_configs,
     },
     Row {
+        api: Api::AlterReplicaLogDirs,
+        versions: 1..=2,
+        needs: Needs::Cluster(Alter, alter_replica_log_dirs::refuse),
+        handle: ShardHost::kafka_alter_replica_log_dirs,
+    },
+    Row {
         api: Api::DescribeLogDirs,
         versions: 1..=4,
         needs: Needs::Cluster(Describe, needs::refuse_log_dirs),
@@ -212,6 +218,12 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=1,
         needs: Needs::Each(AlterConfigs),
         handle: ShardHost::kafka_incremental_alter_configs,
+    },
+    Row {
+        api: Api::AlterPartitionReassignments,
+        versions: 0..=1,
+        needs: Needs::Cluster(Alter, needs::refuse_moves),
+        handle: ShardHost::kafka_alter_partition_reassignments,
     },
     Row {
         api: Api::ListPartitionReassignments,

@@ -23,6 +23,8 @@ pub struct KafkaSettings {
     pub auto_create_topics: bool,
     /// Partitions of a topic for which nobody says how many (`num.partitions`).
     pub partitions: u32,
+    /// The one address of its host at which it listens, if it does at one only.
+    pub(crate) bound_host: Option<String>,
     /// What is known of the disk that the data lies on.
     pub(crate) disk: DiskRoom,
     /// Where those connect that encrypt, if they are served: port, advertised host and advertised port.
@@ -38,6 +40,7 @@ impl Default for KafkaSettings {
             data_dir: String::new(),
             auto_create_topics: true,
             partitions: 1,
+            bound_host: None,
             disk: DiskRoom::default(),
             tls: None,
         }
@@ -45,6 +48,11 @@ impl Default for KafkaSettings {
 }
 
 impl KafkaSettings {
+    /// The host at which alone a listener is reached.
+    pub(crate) fn bound_at(&self, listener: Listener) -> Option<&str> {
+        if listener == Listener::KafkaTls { self.tls.as_deref()? } else { self }.bound_host.as_deref()
+    }
+
     /// Where clients of a listener are told to connect: a host, if that is not the one which they have dialled, and a port, which is 0
     /// where none are served.
     pub(crate) fn told_at(&self, listener: Listener) -> (Option<&str>, u16) {

@@ -10,6 +10,7 @@ use ringmain_wire::peer::ListChange;
 use super::describe_configs::{BROKER, GROUP, TOPIC, thing_of};
 use super::errors::{Refused, code_of_decision};
 use super::settings_told::{DescribedSetting, Kind, default_of, of_topic, read_value};
+use super::throttles;
 use crate::access::permissions::Resource;
 use crate::groups::OFFSETS_TOPIC;
 use crate::metadata::catalog::{Catalog, Topic};
@@ -60,7 +61,7 @@ struct Altered {
     kind: i8,
     name: String,
     /// What the controller decides on; nothing where there is nothing to change.
-    wanted: Result<Option<AlterTopic>, Refused>,
+    wanted: Result<Option<Command>, Refused>,
 }
 
 impl Changing {
@@ -86,7 +87,10 @@ impl Changing {
                     return Ok(change);
                 }
                 // What is only to be checked never gets to the controller.
-                let checked = change.map_or(Ok(()), |change| check_alter(catalog, &change));
+                let checked = match change {
+                    Some(Command::Alter(change)) => check_alter(catalog, &change),
+                    _ => Ok(()),
+                };
                 checked
                     .map(|()| None)
                     .map_err(|refusal| refuse(code_of_decision(refusal.reason), refusal.message))
@@ -104,8 +108,7 @@ impl Changing {
 
     /// What the controller is to decide on.
     pub(super) fn commands<C: FromIterator<Command>>(&self) -> C {
-        let changes = self.0.iter().filter_map(|resource| resource.wanted.as_ref().ok()?.clone());
-        changes.map(Command::Alter).collect()
+        self.0.iter().filter_map(|resource| resource.wanted.as_ref().ok()?.clone()).collect()
     }
 
     /// What became of each, once the controller has decided.
@@ -133,20 +136,21 @@ impl Changing {
 }
 
 impl Wanted<'_> {
-    fn change(&self, catalog: &Catalog) -> Result<Option<AlterTopic>, Refused> {
-        match self.kind {
+    fn change(&self, catalog: &Catalog) -> Result<Option<Command>, Refused> {
+        let alter = match self.kind {
             TOPIC => {
                 let message = || format!("The topic '{}' does not exist.", self.name);
                 let unknown = || refuse(KafkaError::UnknownTopicOrPartition, message());
                 self.change_topic(catalog.by_name(self.name).ok_or_else(unknown)?)
             }
             GROUP => self.change_group(catalog),
-            BROKER => Err(refuse(
-                KafkaError::InvalidRequest,
-                "Settings of a broker are those that it was started with; change them there and start it again.",
-            )),
+            BROKER => {
+                self.check()?;
+                return throttles::change(self).map(|change| Some(Command::Layout(change)));
+            }
             kind => Err(refuse(KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
-        }
+        };
+        Ok(alter?.map(Command::Alter))
     }
 
     /// What the settings become is up to the controller: here they may be older than what others have been told since.

@@ -20,6 +20,8 @@ const VALUE_BYTES_TOLD_MAX: usize = 64;
 #[repr(i8)]
 pub(super) enum Source {
     Topic = 1,
+    /// Set for this broker while it runs.
+    DynamicBroker = 2,
     /// A default of the whole cluster.
     Cluster = 3,
     /// What this broker was started with.
@@ -268,6 +270,13 @@ pub(super) fn of_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) ->
 }
 
 impl<'a> DescribedSetting<'a> {
+    /// A number that somebody has set while brokers run.
+    pub(super) fn dynamic(key: &'a str, value: u64, source: Source, about: &'static str) -> Self {
+        let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value.to_string()));
+        let synonyms = vec![(key.clone(), value.clone(), source)];
+        Self { key, value, kind: Kind::Long, source, read_only: false, about, synonyms }
+    }
+
     pub(super) fn described(self, synonyms: bool, about: bool) -> DescribeConfigsResourceResult<'a> {
         let synonym =
             |(name, value, source)| DescribeConfigsSynonym { name, value: Some(value), source: source as i8 };

@@ -8,6 +8,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::Asked;
 use super::brokers::Broker;
+use super::nearest::Server;
 use crate::host::ShardHost;
 
 /// Kafka's id of no topic. None here has it, so what is asked of it is refused where topics are looked up.
@@ -27,6 +28,8 @@ pub(super) struct Topics {
     behind_refused: BTreeSet<usize>,
     /// The brokers that lead some of those, each once.
     leaders: Vec<Broker>,
+    /// Of a fetch: who serves each partition that is not refused, where that is not always its leader.
+    pub(super) servers: Vec<Server>,
 }
 
 /// What the client is told of a partition that nobody is asked about.

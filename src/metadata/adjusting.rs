@@ -155,7 +155,7 @@ impl ShardHost {
         self.set_limits_of(topic, &here);
     }
 
-    fn set_limits_of(&mut self, topic: TopicId, partitions: &[PartitionId]) {
+    pub(crate) fn set_limits_of(&mut self, topic: TopicId, partitions: &[PartitionId]) {
         let Some(topic) = self.catalog.by_id(topic) else { return };
         let limits = topic.settings_in_force().limits();
         let in_sync_min = topic.min_insync_replicas();

@@ -12,6 +12,8 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 pub use super::change::{Change, UnreadableChange};
 use super::config::{SettingsInForce, TopicSettings};
+use super::controller::REPLICATION_FACTOR_DEFAULT;
+use super::layout::{Layout, Places};
 use super::level::Level;
 use crate::access::permissions::Permissions;
 use crate::access::quotas::Quotas;
@@ -31,18 +33,18 @@ pub struct Topic {
     pub id: TopicId,
     /// Partitions.
     pub partitions: u32,
-    /// Replicas a partition.
+    /// Replicas of its first partition.
     pub replication_factor: u16,
+    /// It has few only for want of nodes, and gets more as soon as there are enough.
+    pub(crate) wants_copies: bool,
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
     /// What they mean: read when they change, because every batch asks for them.
     settings: SettingsInForce,
     /// The log has some of them only as changes of consumer groups.
     pub(super) has_group_changes: bool,
-    /// The copies among which its partitions were placed; none on a node that never had a peer.
-    places: Vec<ReplicaId>,
-    /// The same of partitions from each of these on: they came later, when some nodes had other disks.
-    places_since: Vec<(u32, Vec<ReplicaId>)>,
+    /// Where its partitions are.
+    pub(crate) places: Places,
 }
 
 impl Topic {
@@ -92,26 +94,9 @@ impl Topic {
         self.settings.records.max_message_bytes
     }
 
-    /// The copies of a partition as they were when it came into being; the first is the one to lead. They go round the nodes.
-    pub(crate) fn copies(&self, index: PartitionIndex) -> Vec<ReplicaId> {
-        let places = self.places_of(index.get());
-        let copies = usize::from(self.replication_factor).min(places.len());
-        let first = index.get() as usize;
-        (first..first + copies).map(|place| places[place % places.len()]).collect()
-    }
-
-    fn places_of(&self, index: u32) -> &[ReplicaId] {
-        let since = self.places_since.iter().rfind(|(first, _)| *first <= index);
-        since.map_or(self.places.as_slice(), |(_, places)| places.as_slice())
-    }
-
-    /// Partitions from `first` on come into being, on the nodes of the others. Each votes with the disk that its node has now: one that is
-    /// gone never does, and two of those would leave no majority.
-    fn place_from(&mut self, first: u32, members: &[ReplicaId]) {
-        let places: Vec<ReplicaId> = self.places.iter().map(|&copy| current(members, copy)).collect();
-        if self.places_of(first) != places.as_slice() {
-            self.places_since.push((first, places));
-        }
+    /// As [`Catalog::copies`].
+    pub(crate) fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
+        self.places.copies(index)
     }
 
     fn configure(&mut self, configs: &[ConfigEntry]) {
@@ -119,11 +104,6 @@ impl Topic {
         self.settings = SettingsInForce::of(&self.configs);
         self.has_group_changes = false;
     }
-}
-
-/// The copy that the node of `copy` has now.
-fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {
-    members.iter().copied().find(|member| member.node == copy.node).unwrap_or(copy)
 }
 
 /// Whether the broker keeps something of its own under this name.
@@ -138,17 +118,20 @@ pub struct PartitionChanges {
     pub created: Vec<PartitionId>,
     /// Are gone.
     pub removed: Vec<PartitionId>,
+    /// Are on their way, have got on, or have arrived.
+    pub moved: Vec<PartitionId>,
 }
 
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    topics: BTreeMap<TopicId, Topic>,
+    pub(super) topics: BTreeMap<TopicId, Topic>,
     names: BTreeMap<String, TopicId>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// By node.
-    members: Vec<ReplicaId>,
+    pub(super) members: Vec<ReplicaId>,
+    pub(super) layout: Layout,
     users: Users,
     permissions: Permissions,
     quotas: Quotas,
@@ -208,6 +191,11 @@ impl Catalog {
         &self.members
     }
 
+    /// Where they are, and what is moving.
+    pub const fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
     /// Who can log in.
     pub fn users(&self) -> &Users {
         &self.users
@@ -226,25 +214,6 @@ impl Catalog {
     /// The lowest level that a node has to read to know all that was decided.
     pub fn level(&self) -> Level {
         self.level
-    }
-
-    /// The copies of a partition as they were when it came into being, the one to lead first; none where this is no cluster.
-    pub fn copies(&self, id: PartitionId) -> Vec<ReplicaId> {
-        self.topic_of(id).map(|topic| topic.copies(id.index)).unwrap_or_default()
-    }
-
-    /// Whether a node has a copy of a partition that exists. One that never had a peer has all there is.
-    pub fn has_copy(&self, node: NodeId, id: PartitionId) -> bool {
-        let copies = self.copies(id);
-        copies.is_empty() || copies.iter().any(|copy| copy.node == node)
-    }
-
-    /// The copies of a partition as they are to be now. All nodes have the metadata.
-    pub fn wanted_copies(&self, id: PartitionId) -> Vec<ReplicaId> {
-        if id == PartitionId::METADATA {
-            return self.members.clone();
-        }
-        self.copies(id).into_iter().map(|copy| current(&self.members, copy)).collect()
     }
 
     /// The first producer id that has not been handed out.
@@ -266,13 +235,15 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
-                    places: self.members.clone(),
-                    places_since: Vec::new(),
+                    wants_copies: *replication_factor < REPLICATION_FACTOR_DEFAULT
+                        && usize::from(*replication_factor) >= self.staying().count(),
+                    places: Places::default(),
                 };
                 topic.configure(configs);
                 changes.created = topic.partition_ids().collect();
                 self.names.insert(name.clone(), *id);
                 self.topics.insert(*id, topic);
+                self.place(*id, 0);
             }
             Change::AlterTopic { id, configs } => {
                 if let Some(topic) = self.topics.get_mut(id) {
@@ -288,29 +259,26 @@ impl Catalog {
             Change::SetUser { name, user, secret } => self.users.set(name, user, secret),
             Change::AlterAcls(alter) => self.permissions.alter(alter),
             Change::AlterQuota(alter) => self.quotas.alter(alter),
+            Change::Layout(change) => changes.moved = self.change_layout(change),
             Change::AddPartitions { id, partitions } => {
                 if let Some(topic) = self.topics.get_mut(id) {
                     let before = topic.partitions;
                     topic.partitions = topic.partitions.max(*partitions);
-                    topic.place_from(before, &self.members);
                     changes.created = topic.partition_ids().skip(before as usize).collect();
+                    self.place(*id, before);
                 }
             }
             Change::DeleteTopic { id } => {
                 if let Some(topic) = self.topics.remove(id) {
                     self.names.remove(&topic.name);
                     changes.removed = topic.partition_ids().collect();
+                    self.forget_moves(*id);
                 }
             }
             Change::ProducerIds { next } => self.producer_next = self.producer_next.max(next.get()),
             Change::Members { cluster, founder, members } => {
                 self.cluster = Some(*cluster);
-                self.members.clone_from(members);
-                self.members.sort_unstable();
-                let founder = self.members.iter().copied().find(|member| member.node == *founder);
-                for topic in self.topics.values_mut().filter(|topic| topic.places.is_empty()) {
-                    topic.places = founder.into_iter().collect();
-                }
+                self.set_members(*founder, members);
             }
         }
         changes
@@ -381,7 +349,7 @@ mod tests {
         catalog.apply(&members([7, 8, 8]));
         catalog.apply(&Change::AddPartitions { id, partitions: 2 });
         let copies = |index| {
-            let copies = catalog.copies(PartitionId::new(id, PartitionIndex(index)));
+            let copies = catalog.first_voters(PartitionId::new(id, PartitionIndex(index))).0;
             copies.iter().map(|copy| copy.copy).collect::<Vec<_>>()
         };
         assert_eq!(copies(0), [7, 7, 7]);

@@ -10,6 +10,7 @@ use rkyv::rancor::Error as ArchiveError;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::layout::LayoutChange;
 use super::level::Level;
 use crate::access::permissions::AlterAcls;
 use crate::access::quotas::AlterQuota;
@@ -59,6 +60,8 @@ pub enum Change {
     AlterAcls(AlterAcls),
     /// Quotas of somebody are like that from now on.
     AlterQuota(AlterQuota),
+    /// Nodes or the places of partitions change.
+    Layout(LayoutChange),
     /// It has that many partitions from now on.
     AddPartitions {
         /// The topic.
@@ -151,6 +154,7 @@ const KIND_GROUPS: u8 = 1;
 const KIND_USER: u8 = 2;
 const KIND_ACLS: u8 = 3;
 const KIND_QUOTA: u8 = 4;
+const KIND_LAYOUT: u8 = 5;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,6 +198,7 @@ impl Change {
             Self::AlterGroups { level, .. } => *level,
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
             Self::AlterQuota(_) => Level::QUOTAS,
+            Self::Layout(_) => Level::LAYOUT,
             Self::CreateTopic { .. }
             | Self::AlterTopic { .. }
             | Self::AddPartitions { .. }
@@ -230,6 +235,7 @@ impl Change {
                 record(&[FORM_KINDS, KIND_USER, 1], rkyv::to_bytes(&user))
             }
             Self::AlterAcls(alter) => record(&[FORM_KINDS, KIND_ACLS, 1], rkyv::to_bytes(&alter.request())),
+            Self::Layout(change) => record(&[FORM_KINDS, KIND_LAYOUT, 1], rkyv::to_bytes(&change)),
             Self::AlterQuota(alter) => record(&[FORM_KINDS, KIND_QUOTA, 1], rkyv::to_bytes(&alter.request())),
             Self::AddPartitions { id, partitions } => {
                 record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::AddPartitions { id, partitions }))
@@ -271,6 +277,9 @@ impl Change {
             [FORM_KINDS, KIND_ACLS, 1, body @ ..] => {
                 let request = rkyv::from_bytes::<AlterAclsRequest, _>(body).map_err(malformed)?;
                 AlterAcls::parse(request).map(Self::AlterAcls).map_err(|_| UnreadableChange::Malformed)
+            }
+            [FORM_KINDS, KIND_LAYOUT, 1, body @ ..] => {
+                rkyv::from_bytes(body).map(Self::Layout).map_err(malformed)
             }
             [FORM_KINDS, KIND_QUOTA, 1, body @ ..] => {
                 let request = rkyv::from_bytes::<QuotaEntry, _>(body).map_err(malformed)?;

@@ -325,6 +325,7 @@ mod tests {
             ("compression.zstd.level", "-7"),
             ("max.compaction.lag.ms", "9223372036854775807"),
             ("leader.replication.throttled.replicas", ""),
+            ("leader.replication.throttled.replicas", "0:1,0:2"),
         ] {
             assert_eq!(check(&entry(key, value)), Ok(()), "{key}={value}");
             assert_eq!(check_key(key), Ok(()));
@@ -341,7 +342,7 @@ mod tests {
                 "=true is not in this version; use remote.storage.enable=false",
             ),
             ("max.compaction.lag.ms", "0", " is a number from 1 to 9223372036854775807, not \"0\""),
-            ("leader.replication.throttled.replicas", "*", "=* is not in this version; leave it out"),
+            ("leader.replication.throttled.replicas", "1", " is * or a list of PARTITION:NODE, not \"1\""),
             ("preallocate", "1", " is true or false, not \"1\""),
             ("compression.gzip.level", "0", " is a number from 1 to 9, not \"0\""),
             ("segment.index.bytes", "3", " is a number from 4 to 2147483647, not \"3\""),

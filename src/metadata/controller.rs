@@ -3,18 +3,22 @@
 //! One command at a time: checked against the catalog, logged, durable, applied on every shard, answered. So a crash at
 //! any step leaves a change either wholly made or not made at all.
 
-use std::collections::{BTreeMap, VecDeque};
+mod settings;
+
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{ProducerId, ShardId, TopicId};
+use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
+pub(crate) use self::settings::check_alter;
+use self::settings::{alter, check_config, check_copies, check_size, refuse_config};
 use super::catalog::{Catalog, Change, Topic, is_internal};
-use super::config::{self, IN_SYNC_MIN};
-use super::group_settings::find_stored;
+use super::config;
+use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
 use crate::access::permissions::AlterAcls;
@@ -30,16 +34,12 @@ pub(crate) const NAME_BYTES_MAX: usize = 249;
 /// Most partitions of one topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
 
-/// Most bytes of a topic's settings. Each change writes down all of them.
-const CONFIGS_BYTES_MAX: usize = 256 * 1024;
-/// The same of all consumer groups together: some 15,000 settings. Each change writes down only what is new, but looks at all.
-const GROUP_CONFIGS_BYTES_MAX: usize = 1024 * 1024;
-
 /// Replicas a partition where nobody says how many and there are as many nodes.
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
-fn nodes(catalog: &Catalog) -> u16 {
-    u16::try_from(catalog.members().len()).unwrap_or(u16::MAX).max(1)
+/// Nodes that new copies may go to.
+pub(crate) fn nodes(catalog: &Catalog) -> u16 {
+    u16::try_from(catalog.staying().count()).unwrap_or(u16::MAX).max(1)
 }
 
 /// Replicas a partition of a topic that is created now without a word about them.
@@ -69,13 +69,19 @@ pub enum Command {
     AlterAcls(AlterAcls),
     /// Change quotas.
     AlterQuota(AlterQuota),
+    /// Change nodes, or the places of partitions.
+    Layout(LayoutChange),
 }
 
 impl Command {
     /// Whether asking twice does the same as asking once, and gives the same answer.
     pub(crate) fn is_repeatable(&self) -> bool {
         match self {
-            Self::Alter(_) | Self::ProducerIds { .. } | Self::AlterAcls(_) | Self::AlterQuota(_) => true,
+            Self::Alter(_)
+            | Self::ProducerIds { .. }
+            | Self::AlterAcls(_)
+            | Self::AlterQuota(_)
+            | Self::Layout(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
             Self::AddPartitions(_) | Self::Delete(_) => false,
@@ -90,7 +96,11 @@ impl Command {
             Self::Alter(alter) => &alter.name,
             Self::AddPartitions(add) => &add.name,
             Self::Delete(delete) => &delete.name,
-            Self::ProducerIds { .. } | Self::AlterUser(_) | Self::AlterAcls(_) | Self::AlterQuota(_) => {
+            Self::ProducerIds { .. }
+            | Self::AlterUser(_)
+            | Self::AlterAcls(_)
+            | Self::AlterQuota(_)
+            | Self::Layout(_) => {
                 return None;
             }
         };
@@ -199,6 +209,8 @@ pub struct Controller {
     ids_made: u64,
     /// What every node reads of the metadata log.
     level: Level,
+    /// Nodes that may not read changes of the layout.
+    outdated: Vec<NodeId>,
 }
 
 #[derive(Debug)]
@@ -213,7 +225,14 @@ struct Current {
 impl Controller {
     /// A controller whose topic ids follow from `seed`, which no other start of this node may have.
     pub fn new(seed: u64) -> Self {
-        Self { queue: VecDeque::new(), current: None, seed, ids_made: 0, level: Level::NEWEST }
+        Self {
+            queue: VecDeque::new(),
+            current: None,
+            seed,
+            ids_made: 0,
+            level: Level::NEWEST,
+            outdated: Vec::new(),
+        }
     }
 
     /// Whether nothing waits for a decision.
@@ -229,6 +248,11 @@ impl Controller {
     /// Every node reads the metadata log up to this level: decisions may say no more.
     pub fn handle_level(&mut self, level: Level) {
         self.level = level;
+    }
+
+    /// These nodes have not said that they read changes of the layout.
+    pub fn handle_outdated(&mut self, nodes: Vec<NodeId>) {
+        self.outdated = nodes;
     }
 
     /// Someone asks for a decision.
@@ -284,7 +308,8 @@ impl Controller {
         | Change::ProducerIds { .. }
         | Change::SetUser { .. }
         | Change::AlterAcls(_)
-        | Change::AlterQuota(_) = self.current.as_ref()?.change
+        | Change::AlterQuota(_)
+        | Change::Layout(_) = self.current.as_ref()?.change
         {
             // Whoever asks again gets the same answer.
             return self.handle_log_failed(Reason::NotLeader);
@@ -332,6 +357,7 @@ impl Controller {
             Command::Delete(request) => delete(catalog, &request),
             Command::AlterUser(request) => users::alter(catalog, &request, self.level),
             Command::AlterAcls(request) => permissions::alter(catalog, request, self.level),
+            Command::Layout(wish) => layout::deciding::decide(catalog, wish, &self.outdated),
             Command::AlterQuota(request) => quotas::alter(catalog, request, self.level),
             Command::ProducerIds { count } => {
                 let first = catalog.producer_next().get();
@@ -401,80 +427,6 @@ fn mix(state: u64) -> u64 {
     let state = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let state = (state ^ state >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
     state ^ state >> 31
-}
-
-fn alter(
-    catalog: &Catalog,
-    request: &AlterTopic,
-    level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
-    let topic = known(catalog, &request.name)?;
-    let configs = altered(catalog, topic, request)?;
-    if configs == topic.configs {
-        // The metadata log keeps every change for ever, and tools set the same again and again.
-        return Ok((Decided::Topic(topic.id), None));
-    }
-    let configs: Vec<_> = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
-    if request.is_of_groups() {
-        // Who only takes some away is never in the way.
-        if !request.set.is_empty() && bytes_of(&configs) > GROUP_CONFIGS_BYTES_MAX {
-            return Err(refuse_config(format!(
-                "all consumer groups together can have {GROUP_CONFIGS_BYTES_MAX} bytes of settings, their names included; delete those \
-                 of groups that are gone, with `kafka-configs --entity-type groups --entity-name GROUP --alter --delete-config KEY`"
-            )));
-        }
-    } else {
-        check_size(&configs)?;
-    }
-    Ok((Decided::Topic(topic.id), Some(request.change(topic, configs, level))))
-}
-
-/// Whether settings can be changed so.
-pub(crate) fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
-    match catalog.by_name(&request.name) {
-        Some(topic) => altered(catalog, topic, request).map(drop),
-        None => request.set.iter().try_for_each(|entry| check_config(&request.name, entry)),
-    }
-}
-
-/// What a topic has set once its settings are changed so.
-fn altered(
-    catalog: &Catalog,
-    topic: &Topic,
-    request: &AlterTopic,
-) -> Result<BTreeMap<String, String>, Refusal> {
-    // What another version has set may stay as it is.
-    let is_new = |entry: &&ConfigEntry| topic.configs.get(&entry.key) != Some(&entry.value);
-    request.set.iter().filter(is_new).try_for_each(|entry| {
-        check_config(&topic.name, entry)?;
-        check_copies(catalog, topic.replication_factor, entry)
-    })?;
-    check_unset(topic, request)?;
-    let mut configs = if request.replaces_all { BTreeMap::new() } else { topic.configs.clone() };
-    for key in &request.unset {
-        configs.remove(key);
-    }
-    configs.extend(request.set.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
-    for change in &request.lists {
-        let value = changed_list(topic.configs.get(&change.key).unwrap_or(&change.default), change);
-        let entry = ConfigEntry { key: change.key.clone(), value };
-        check_config(&topic.name, &entry)?;
-        configs.insert(entry.key, entry.value);
-    }
-    config::check_together(&configs).map_err(refuse_config)?;
-    Ok(configs)
-}
-
-/// A list with some values more or fewer than now.
-fn changed_list(now: &str, change: &ListChange) -> String {
-    let mut list: Vec<&str> = now.split(',').filter(|value| !value.is_empty()).collect();
-    if change.adds {
-        let missing: Vec<&str> = change.values.split(',').filter(|value| !list.contains(value)).collect();
-        list.extend(missing);
-    } else {
-        list.retain(|value| !change.values.split(',').any(|gone| gone == *value));
-    }
-    list.join(",")
 }
 
 fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided, Option<Change>), Refusal> {
@@ -547,51 +499,6 @@ fn check_partitions(partitions: u32) -> Result<(), Refusal> {
     }
     let message = format!("a topic has 1 to {PARTITIONS_MAX} partitions, not {partitions}");
     Err(Refusal { reason: Reason::InvalidPartitions, message })
-}
-
-fn check_size(configs: &[ConfigEntry]) -> Result<(), Refusal> {
-    if bytes_of(configs) <= CONFIGS_BYTES_MAX {
-        return Ok(());
-    }
-    Err(refuse_config(format!("the settings of a topic have {CONFIGS_BYTES_MAX} bytes at most")))
-}
-
-fn bytes_of(configs: &[ConfigEntry]) -> usize {
-    configs.iter().map(|entry| entry.key.len() + entry.value.len()).sum()
-}
-
-fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refusal> {
-    let of_group = find_stored(topic, &entry.key).map(|(setting, _)| setting.check(&entry.value));
-    of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
-}
-
-/// Whether a topic with so many copies may want as many in sync as this setting says. A node that is alone takes any number, as Kafka
-/// does: scripts create topics there with the settings that they have in production.
-fn check_copies(catalog: &Catalog, copies: u16, entry: &ConfigEntry) -> Result<(), Refusal> {
-    let wanted = entry.value.parse::<u32>().ok().filter(|_| entry.key == IN_SYNC_MIN);
-    match wanted {
-        Some(wanted) if nodes(catalog) > 1 && wanted > u32::from(copies) => Err(refuse_config(format!(
-            "{IN_SYNC_MIN}={wanted} needs as many copies, and the topic has {copies}; use {copies} at most"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Keys to put back: settings, or what another version has set.
-fn check_unset(topic: &Topic, request: &AlterTopic) -> Result<(), Refusal> {
-    request.unset.iter().try_for_each(|key| {
-        if request.set.iter().any(|entry| entry.key == *key) {
-            return Err(refuse_config(format!("{key} cannot be set and unset at once; do one of them")));
-        }
-        if topic.configs.contains_key(key) || find_stored(&topic.name, key).is_some() {
-            return Ok(());
-        }
-        config::check_key(key).map_err(refuse_config)
-    })
-}
-
-fn refuse_config(message: String) -> Refusal {
-    Refusal { reason: Reason::InvalidConfig, message }
 }
 
 #[cfg(test)]

@@ -7,7 +7,9 @@
 
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
-use ringmain_wire::peer::{METADATA_KINDS_VERSION, QUOTAS_VERSION, USERS_VERSION, VERSION_MIN};
+use ringmain_wire::peer::{
+    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, USERS_VERSION, VERSION_MIN,
+};
 
 use crate::host::ShardHost;
 
@@ -16,7 +18,7 @@ use crate::host::ShardHost;
 pub struct Level(u8);
 
 /// By level, the first version of the protocol between nodes that reads it.
-const SINCE: [u16; 4] = [VERSION_MIN, METADATA_KINDS_VERSION, USERS_VERSION, QUOTAS_VERSION];
+const SINCE: [u16; 5] = [VERSION_MIN, METADATA_KINDS_VERSION, USERS_VERSION, QUOTAS_VERSION, LAYOUT_VERSION];
 
 impl Level {
     /// What every release reads.
@@ -27,8 +29,10 @@ impl Level {
     pub const USERS: Self = Self(2);
     /// There are quotas.
     pub const QUOTAS: Self = Self(3);
+    /// Nodes join and leave, and partitions move.
+    pub const LAYOUT: Self = Self(4);
     /// What this release reads.
-    pub const NEWEST: Self = Self::QUOTAS;
+    pub const NEWEST: Self = Self::LAYOUT;
 
     /// The level that a node reads which speaks this version of the protocol, as far as this release knows.
     pub fn read_by(protocol: u16) -> Self {
@@ -57,6 +61,11 @@ impl ShardHost {
         read.max(self.catalog.level())
     }
 
+    /// The nodes that have not said that they read a level.
+    pub(crate) fn nodes_below(&self, level: Level) -> Vec<NodeId> {
+        self.members_read().filter(|(_, read)| *read < level).map(|(node, _)| node).collect()
+    }
+
     /// No node is talked to that could not read what the metadata log has already.
     pub(crate) fn ask_for_level(&mut self) {
         if let Some(links) = &mut self.links {
@@ -68,6 +77,9 @@ impl ShardHost {
     fn members_read(&self) -> impl Iterator<Item = (NodeId, Level)> {
         let others =
             self.links.iter().flat_map(|links| links.others().map(|node| (node, links.version(node))));
+        // What is written only concerns those that a founded cluster has.
+        let others =
+            others.filter(|(node, _)| self.catalog.cluster().is_none() || self.catalog.is_member(*node));
         others.map(|(node, protocol)| (node, Level::read_by(protocol)))
     }
 
@@ -94,7 +106,7 @@ mod tests {
         assert_eq!(Level::read_by(0), Level::FIRST, "one that was never heard");
         assert_eq!(Level::read_by(METADATA_KINDS_VERSION - 1), Level::FIRST);
         assert_eq!([VERSION, VERSION + 1].map(Level::read_by), [Level::NEWEST; 2]);
-        for level in [Level::FIRST, Level::GROUPS, Level::USERS, Level::QUOTAS] {
+        for level in [Level::FIRST, Level::GROUPS, Level::USERS, Level::QUOTAS, Level::LAYOUT] {
             assert_eq!(Level::read_by(level.protocol()), level);
         }
         assert_eq!(SINCE.len(), usize::from(Level::NEWEST.get()) + 1);

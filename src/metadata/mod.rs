@@ -2,11 +2,12 @@
 //!
 //! Reading order: `catalog` (what there is), `controller` (what is decided), `topics` (how that reaches every shard), `post` (what
 //! shards tell each other of it), `level` (what the log may say while nodes of several releases read it). Consumer groups have settings,
-//! too: `group_settings`.
+//! too: `group_settings`. Where nodes and partitions are: `layout`.
 
 pub mod catalog;
 pub mod config;
 pub mod controller;
+pub mod layout;
 pub mod level;
 pub mod placement;
 

@@ -8,6 +8,7 @@ use ringmain_wire::ids::{ShardId, TimestampMs};
 
 use super::catalog::Change;
 use super::controller::Decision;
+use crate::cluster::growth::GrowthPost;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
@@ -44,6 +45,8 @@ pub enum MetadataPost {
     Inherit,
     /// From shard 0: what was decided before the controller was heard has all been said.
     Current,
+    /// About nodes that come and go, and partitions that move.
+    Growth(GrowthPost),
     /// The sender has given up the room that is kept for deletions.
     RoomGivenUp,
     /// Who leads partitions of the sender.
@@ -91,6 +94,7 @@ impl ShardHost {
                 MetadataPost::SetBack => self.refuse_older_copy(),
                 MetadataPost::Inherit => self.inherit_partitions(),
                 MetadataPost::Current => self.note_current(),
+                MetadataPost::Growth(line) => self.handle_growth_post(now, from, line, effects),
                 MetadataPost::RoomGivenUp => self.store.note_room_given_up(now),
                 MetadataPost::Leaders { changes } => self.note_leaders(&changes),
             }

@@ -11,6 +11,7 @@ use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
 
 use super::catalog::Change;
 use super::controller::{Command, Controller, Decision, Origin, Step};
+use super::level::Level;
 use super::placement;
 use super::post::MetadataPost;
 use crate::groups::Allowance;
@@ -97,6 +98,8 @@ impl ShardHost {
             Some(Waiting::PeerDecision { peer, request }) => {
                 self.answer_decision_of_peer(peer, request, decision);
             }
+            Some(Waiting::Admission(admitting)) => self.handle_admission(&admitting, decision, effects),
+            Some(Waiting::Steward) => self.handle_steward_decided(&decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
             other => unreachable!("a decision that nobody waits for: {other:?}"),
@@ -123,8 +126,11 @@ impl ShardHost {
     /// On shard 0: lets the controller go on. What it refuses needs no log, so one request may bring very many decisions.
     pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
         if self.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
-            let level = self.metadata_level();
-            self.controller.iter_mut().for_each(|controller| controller.handle_level(level));
+            let (level, outdated) = (self.metadata_level(), self.nodes_below(Level::LAYOUT));
+            if let Some(controller) = &mut self.controller {
+                controller.handle_level(level);
+                controller.handle_outdated(outdated);
+            }
         }
         let mut left = Allowance::new(self.turns.steps());
         while left.is_left()
@@ -202,6 +208,10 @@ impl ShardHost {
         if matches!(change, Change::Members { .. }) {
             self.leave_to_founder(effects);
             self.want_members();
+            self.groups.note_moved();
+        }
+        if let Change::Layout(change) = change {
+            self.follow_layout(change, changes.moved, effects);
         }
         if let Change::SetUser { name, user, .. } = change
             && user.logins.is_empty()

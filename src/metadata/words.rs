@@ -25,6 +25,7 @@ impl Command {
             Self::AlterUser(alter) => words_of_user(alter),
             Self::AlterAcls(alter) => words_of_permissions(alter),
             Self::AlterQuota(alter) => words_of_quotas(alter),
+            Self::Layout(change) => change.words(),
         }
     }
 }

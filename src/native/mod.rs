@@ -5,6 +5,7 @@ mod errors;
 mod fetch;
 mod groups;
 mod hello;
+mod layout;
 mod leaders;
 mod list_acls;
 mod list_offsets;
@@ -180,6 +181,10 @@ impl ShardHost {
             Some(Api::AlterAcls) => self.native_alter_acls(from, frame, effects),
             Some(Api::ListAcls) => self.native_list_acls(from, frame),
             Some(Api::AlterQuota) => self.native_alter_quota(from, frame, effects),
+            Some(Api::Layout) => self.native_layout(from, frame, effects),
+            Some(Api::Reassign) => self.native_reassign(from, frame, effects),
+            Some(Api::Decommission) => self.native_decommission(from, frame, effects),
+            Some(Api::Recover) => self.native_recover(from, frame, effects),
             Some(Api::ListQuotas) => self.native_list_quotas(from, frame),
             Some(Api::InitProducer) => self.native_init_producer(from, frame, effects),
             Some(

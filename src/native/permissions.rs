@@ -38,7 +38,10 @@ const fn need_of(api: Api) -> Need {
         Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::ListUsers | Api::ListAcls => {
             Need::Cluster(Operation::Describe)
         }
-        Api::AlterUser | Api::AlterAcls => Need::Cluster(Operation::Alter),
+        Api::Layout => Need::Cluster(Operation::Describe),
+        Api::AlterUser | Api::AlterAcls | Api::Reassign | Api::Decommission | Api::Recover => {
+            Need::Cluster(Operation::Alter)
+        }
         Api::ListQuotas => Need::Cluster(Operation::DescribeConfigs),
         Api::AlterQuota => Need::Cluster(Operation::AlterConfigs),
         Api::Metadata

@@ -10,6 +10,7 @@ use ringmain_wire::native::groups::{
     DescribeGroupRequest, GroupCaller, GroupHeartbeatRequest, GroupOffset, GroupPartition, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, SyncGroupRequest,
 };
+use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::leaders::LeadersResponse;
 use ringmain_wire::native::messages::{
     AddPartitionsRequest, AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest,
@@ -236,6 +237,14 @@ fn about_the_cluster() -> Vec<Asked> {
         ask(Api::ListAcls),
         cluster(Api::AlterUser, request(Api::AlterUser, &AlterUserRequest::default(), &[]), Operation::Alter),
         cluster(Api::AlterAcls, request(Api::AlterAcls, &AlterAclsRequest::default(), &[]), Operation::Alter),
+        cluster(Api::Layout, request(Api::Layout, &LayoutRequest::default(), &[]), Operation::Describe),
+        cluster(Api::Reassign, request(Api::Reassign, &ReassignRequest::default(), &[]), Operation::Alter),
+        cluster(
+            Api::Decommission,
+            request(Api::Decommission, &DecommissionRequest::default(), &[]),
+            Operation::Alter,
+        ),
+        cluster(Api::Recover, request(Api::Recover, &RecoverRequest::default(), &[]), Operation::Alter),
         cluster(Api::ListQuotas, request(Api::ListQuotas, &(), &[]), Operation::DescribeConfigs),
         cluster(
             Api::AlterQuota,
@@ -279,7 +288,7 @@ fn in_a_trial_nothing_is_refused_and_all_of_it_counted() {
     for (api, request, ..) in about_the_cluster() {
         assert!(!is_refused(&mut node, &request), "{api}");
     }
-    assert_eq!(node.shard(0).audit.refused(), 10);
+    assert_eq!(node.shard(0).audit.refused(), about_the_cluster().len() as u64);
 }
 
 #[test]

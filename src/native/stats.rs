@@ -112,6 +112,8 @@ impl ShardHost {
         match question {
             Question::Cluster => form.encode(&reports.cluster),
             Question::Drivers => form.encode(&reports.drivers),
+            Question::Layout { .. } => form.encode(&*reports.layout),
+            Question::Loss => form.encode(&*reports.loss),
             Question::Replicas(topic) => match self.catalog.by_id(topic) {
                 Some(topic) => form.encode(&self.topic_replicas(topic, reports.replicas)),
                 None => {

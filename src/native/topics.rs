@@ -165,7 +165,7 @@ impl ShardHost {
             Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
             // Who asked knows all the rest of it.
             Ok(Decided::Valid)
-                if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota]
+                if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
                     .map(Api::number)
                     .contains(&form.api()) =>
             {
@@ -223,7 +223,9 @@ impl ShardHost {
                 // Of this node's shard, which sends on what another node leads.
                 leader_epoch: match copies.as_slice() {
                     [] => self.leader_epoch,
-                    [only] if only.node == self.identity.node => self.leader_epoch,
+                    [only] if *only == self.identity.node && !topic.places.is_replicated(id.index) => {
+                        self.leader_epoch
+                    }
                     _ => LeaderEpoch(-1),
                 },
                 // Of several copies the leader's is sound, and the others are filled from it.

@@ -88,9 +88,10 @@ pub(super) fn remedy(reason: u16) -> &'static str {
             "; run the same release on both, and upgrade a cluster by one release at a time"
         }
         Some(Reason::Cluster) => "; one of them has the wrong --data-dir or the wrong --peers",
-        Some(Reason::SomebodyElse | Reason::Stranger) => "; give all nodes the same --peers",
+        Some(Reason::SomebodyElse) => "; give all nodes the same --peers",
+        Some(Reason::Stranger) => "; give all nodes the same --peers, and start further ones with --join",
         Some(Reason::SameNode) => "; start one of them with another --node-id",
-        Some(Reason::Outdated | Reason::Unproven) | None => "",
+        Some(Reason::Outdated | Reason::Unproven | Reason::Dismissed | Reason::NotYet) | None => "",
     }
 }
 

@@ -13,7 +13,7 @@ use super::greeting::{judge_hello, judge_welcome, remedy, who};
 use super::incoming::GREETING_BYTES_MAX;
 use super::link::Process;
 use super::problems::{Party, ReportWhen};
-use super::{Arrived, Links, Loss, Sender};
+use super::{Arrived, Links, Loss, Sender, host_of};
 
 /// Who was heard so lately is alive.
 const ALIVE_WITHIN: Duration = Duration::from_secs(5);
@@ -47,6 +47,11 @@ impl Links {
                 effects.push(Effect::Receive { connection, into: None });
                 self.handle_welcome(now, to, &welcome, effects);
             }
+            Err(refusal) if refusal.reason == Reason::Dismissed.number() => {
+                self.hang_up(connection, effects);
+                self.roster.is_dismissed = true;
+                self.lose(now, to, Loss::Silent);
+            }
             Err(refusal) => {
                 self.hang_up(connection, effects);
                 let words =
@@ -65,7 +70,7 @@ impl Links {
         self.learn(now, &welcome.from, welcome.version, effects);
         let is_whole = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
         if is_whole && self.problems.handle_over(to.node) && self.speaks() {
-            tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].address);
+            tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.told());
         }
     }
 
@@ -79,14 +84,18 @@ impl Links {
         let connection = arrived.connection;
         let frame = arrived.greeting()?;
         let (party, hello) = match Kind::from_number(frame.header.api) {
+            Some(Kind::Apply) => {
+                self.handle_application(connection, frame.body, effects);
+                return None;
+            }
             Some(Kind::Hello) => (Party::Stranger, frame::decode::<Hello>(frame.body)),
             _ => (Party::Client, Err(frame::FrameError::Malformed)),
         };
-        let proof = self.incoming.get(&connection)?.proof;
+        let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
         let judged = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
             proof.check(hello.from.node, self.needs_tls)?;
-            let version =
-                judge_hello(&self.this, self.version_min, &hello, |node| self.nodes.contains_key(&node))?;
+            self.check_former(&hello.from)?;
+            let version = judge_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
             self.make_way(now, &hello.from, effects)?;
             Ok((version, hello.from))
         });
@@ -96,12 +105,14 @@ impl Links {
                 self.incoming.get_mut(&connection)?.greet(sender, from.disk);
                 let welcome = Welcome { version, from: self.this.clone() };
                 effects.push(Effect::Send { connection, segments: encode(Kind::Welcome, &welcome, []) });
+                self.note_seen(now, &from, ends.map(|ends| host_of(ends.remote.ip())));
                 self.learn(now, &from, version, effects);
                 Some(sender)
             }
             Err(refusal) => {
                 let words = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
-                if Reason::from_number(refusal.reason) != Some(Reason::Outdated) {
+                if !matches!(Reason::from_number(refusal.reason), Some(Reason::Outdated | Reason::Dismissed))
+                {
                     self.tell(now, party, &words, ReportWhen::AtOnce);
                 }
                 effects.push(Effect::Send { connection, segments: encode(Kind::Refusal, &refusal, []) });

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_shard::effect::Effect;
-use ringmain_shard::event::{ConnectionId, Received};
+use ringmain_shard::event::{ConnectionId, Ends, Received};
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT, Frame, FrameError, FrameHeader};
 use ringmain_wire::peer::{Kind, Peer};
@@ -34,6 +34,9 @@ pub(super) struct Incoming {
     from: Option<Sender>,
     /// What it proves of that.
     pub(super) proof: Proof,
+    pub(super) ends: Option<Ends>,
+    /// Its maker has asked to be a member, instead of saying hello.
+    pub(super) has_applied: bool,
     /// The data directory of its node.
     pub(super) disk: [u8; 16],
     /// When its maker was last heard.
@@ -45,8 +48,17 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn new(now: Mono, proof: Proof) -> Self {
-        Self { from: None, proof, disk: [0; 16], heard: now, received: BytesMut::new(), lent_bytes: 0 }
+    pub(super) fn new(now: Mono, proof: Proof, ends: Option<Ends>) -> Self {
+        Self {
+            from: None,
+            proof,
+            ends,
+            has_applied: false,
+            disk: [0; 16],
+            heard: now,
+            received: BytesMut::new(),
+            lent_bytes: 0,
+        }
     }
 
     /// Who has made it.

@@ -7,12 +7,14 @@
 //! silence is only noticed when it keeps something from being sent.
 //!
 //! Reading order: `link` (the way there), `incoming` (the way back), `hello` (how both begin), `greeting` (who talks to whom),
-//! `problems` (what the log says of them).
+//! `members` (who the others are), `applicants` (who wants to be one), `problems` (what the log says of them).
 
+mod applicants;
 mod greeting;
 mod hello;
 mod incoming;
 mod link;
+mod members;
 mod problems;
 mod proof;
 
@@ -22,16 +24,19 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ringmain_shard::effect::{DialToken, Effect, Effects};
-use ringmain_shard::event::{ConnectionId, DialError, Received};
+use ringmain_shard::event::{ConnectionId, DialError, Ends, Received};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
 pub use ringmain_wire::peer::{Introduction, Kind, Peer, encode};
 
+pub use applicants::{Applicant, host_of};
 use incoming::Incoming;
 pub use incoming::{Arrived, PeerFrame, Sender};
 pub use link::QUEUE_BYTES_MAX;
 use link::{Due, Link};
+pub use members::copy_of;
+use members::{Addresses, Roster, Source};
 use problems::{Party, Problems, ReportWhen};
 pub use proof::Proof;
 
@@ -137,12 +142,14 @@ pub struct Links {
     version_min: u16,
     /// They have to encrypt.
     needs_tls: bool,
+    roster: Roster,
+    applicants: VecDeque<Applicant>,
 }
 
 /// What is known of another node.
 #[derive(Debug)]
 struct PeerNode {
-    address: PeerAddress,
+    addresses: Addresses,
     disk: [u8; 16],
     generation: u32,
     /// Of the protocol, the newest that both nodes speak; 0 before it was heard.
@@ -171,21 +178,10 @@ impl Links {
             is_closed: false,
             version_min: VERSION_MIN,
             needs_tls: false,
+            roster: Roster::default(),
+            applicants: VecDeque::new(),
         };
-        let this = links.this.node;
-        for address in peers.into_iter().filter(|peer| peer.node != this) {
-            // The first shard listens where the node is found, and says where the others do.
-            links.add(Peer { node: address.node, shard: ShardId(0) }, Mono(0));
-            let node = PeerNode {
-                address,
-                disk: [0; 16],
-                generation: 0,
-                version: 0,
-                software: String::new(),
-                ports: Vec::new(),
-            };
-            links.nodes.insert(node.address.node, node);
-        }
+        peers.into_iter().for_each(|address| links.note_address(Mono(0), Source::Given, address));
         links
     }
 
@@ -261,7 +257,8 @@ impl Links {
 
     /// How it stands with each of the other nodes.
     pub fn status(&self) -> impl Iterator<Item = PeerStatus> {
-        self.nodes.values().map(|PeerNode { address, ports, software, .. }| {
+        self.nodes.values().map(|PeerNode { addresses, ports, software, .. }| {
+            let address = addresses.told();
             let node = address.node;
             let connected = self.links.iter().filter(|(to, link)| to.node == node && link.is_up()).count();
             let [shards, connected] =
@@ -289,14 +286,14 @@ impl Links {
         &mut self,
         now: Mono,
         connection: ConnectionId,
-        proof: Proof,
+        (proof, ends): (Proof, Option<Ends>),
         effects: &mut Effects<M>,
     ) {
         if self.is_closed {
             effects.push(Effect::Close { connection });
             return;
         }
-        let mut incoming = Incoming::new(now, proof);
+        let mut incoming = Incoming::new(now, proof, ends);
         effects.push(incoming.receive(connection));
         self.expect(incoming.deadline());
         self.incoming.insert(connection, incoming);
@@ -478,7 +475,8 @@ impl Links {
             match link.poll_due(now, &mut self.events) {
                 None => {}
                 Some(Due::Dial) => {
-                    let PeerNode { address, ports, .. } = &self.nodes[&to.node];
+                    let PeerNode { addresses, ports, .. } = &self.nodes[&to.node];
+                    let address = addresses.tried();
                     let port = match to.shard {
                         ShardId(0) => address.port,
                         shard => ports[usize::from(shard.get())],
@@ -504,6 +502,11 @@ impl Links {
     }
 
     fn lose(&mut self, now: Mono, to: Peer, loss: Loss) {
+        if let Some(node) =
+            self.nodes.get_mut(&to.node).filter(|_| to.shard == ShardId(0) && loss != Loss::Closed)
+        {
+            node.addresses.try_next();
+        }
         if let Some(link) = self.links.get_mut(&to) {
             link.lose(now, loss, &mut self.events);
             let deadline = link.deadline();
@@ -540,8 +543,8 @@ impl Links {
             return;
         }
         let node = if let Party::Node(node) = party { self.nodes.get(&node) } else { None };
-        match node {
-            Some(PeerNode { address, .. }) => tracing::warn!("node {} ({address}) {words}", address.node),
+        match node.map(|node| node.addresses.told()) {
+            Some(address) => tracing::warn!("node {} ({address}) {words}", address.node),
             None => tracing::warn!("a connection to the port for other nodes {words}"),
         }
     }

@@ -181,7 +181,7 @@ impl Net {
                 self.places[other].ends.insert(there, End { other: Some((index, here)), ..End::default() });
                 self.places[index].links.handle_connected(self.now, dial, here, Proof::Plain, &mut effects);
                 self.take(index, core::mem::take(&mut effects));
-                self.places[other].links.handle_accepted(self.now, there, Proof::Plain, &mut effects);
+                self.places[other].links.handle_accepted(self.now, there, (Proof::Plain, None), &mut effects);
                 self.take(other, effects);
             }
             (_, Reach::Silent) => {
@@ -398,7 +398,7 @@ fn who_says_nothing_or_nonsense_is_cut_off_and_is_no_problem_of_the_cluster() {
         net.connections += 1;
         let mut effects: Effects<()> = Vec::new();
         let links = &mut net.places[index].links;
-        links.handle_accepted(net.now, connection, Proof::Plain, &mut effects);
+        links.handle_accepted(net.now, connection, (Proof::Plain, None), &mut effects);
         assert!(matches!(effects.pop(), Some(Effect::Receive { into: None, .. })));
         if says.is_empty() {
             links.poll(net.now + Duration::from_secs(5), &mut effects);

@@ -76,7 +76,13 @@ impl Beside {
         self.addresses.native
     }
 
-    /// Where other nodes connect; none where it has no peers.
+    /// Its number, which a cluster may have given it.
+    #[must_use]
+    pub fn node(&self) -> ringmain_wire::ids::NodeId {
+        self.addresses.node
+    }
+
+    /// Where other nodes connect; none where it listens for none.
     #[must_use]
     pub fn rpc(&self) -> Option<SocketAddr> {
         self.addresses.rpc

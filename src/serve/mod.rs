@@ -10,8 +10,10 @@ mod filesystem;
 mod found;
 mod group_limits;
 mod host_memory;
+mod joining;
 mod logins;
 mod loopback;
+mod membership;
 mod ports;
 mod reserve;
 mod setup;
@@ -35,19 +37,19 @@ use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{LogId, LogSalt};
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::native::frame::FRAME_BYTES_MAX_DEFAULT;
-use ringmain_wire::peer::Introduction;
+
 use tokio::sync::oneshot;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use crate::access::vouching::Voucher;
 use crate::boot::disk::DataDirectory;
-use crate::boot::{BootError, BootOptions, Booted, Entropy};
+use crate::boot::{BootOptions, Booted, Entropy};
 use crate::gateway::{Gateway, GatewayOptions, Port};
 use crate::host::mail::QUEUE_ROOM;
 use crate::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
 use crate::kafka::DiskRoom;
-use crate::peer::Links;
+
 use crate::tls::Tls;
 use crate::wrong_port::ClientPorts;
 
@@ -59,10 +61,11 @@ pub use error::ServeError;
 pub use group_limits::GroupLimits;
 pub(crate) use host_memory::{SHARD_BYTES_MIN, shards_with_room};
 pub use loopback::LoopbackPorts;
+use membership::{Arrival, Membership};
 use ports::Addresses;
 pub(crate) use ports::{RPC_SHARDS_PORT, overlap};
 use reserve::Reserves;
-use setup::ClusterSetup;
+
 pub use setup::Setup;
 use shards::{Shard, ShardEvent, Shards};
 pub(crate) use stop::ignores_hang_up;
@@ -221,13 +224,11 @@ async fn start_aside(setup: &Setup, voucher: &Voucher) -> Result<Node, ServeErro
 }
 
 fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
-    let Setup { options, cluster, groups: group_settings, .. } = setup;
+    let Setup { options, groups: group_settings, .. } = setup;
     let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, options.node, wall_clock()));
     let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
     let descriptors = raise_limit();
-    let peers = cluster.as_ref().map_or(0, |cluster| cluster.peers.len());
-    let files = FileShare::of(descriptors, options.shards, peers);
-    files.tell_if_low(descriptors);
+
     // Where there is none, nothing is left behind.
     let driver = Choice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;
     let mut directory = DataDirectory::lock(&options.data_dir)
@@ -241,13 +242,15 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     } else {
         GroupLimits { in_flight: Some(1), ..options.groups }
     };
-    let ports = ports::bind(setup)?;
+    let mut ports = ports::bind(setup)?;
     filesystem::warn_of(directory.root(), direct_io);
     // Before replay fills memory with what it finds.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
     let (entropy, seed) = draw_entropy();
+    let arrival = Arrival::of(setup, &mut directory, entropy.disk_id, &ports, tls.as_deref())?;
+    let node = arrival.node;
     let boot_options = BootOptions {
-        node: options.node,
+        node,
         shards: options.shards,
         tail_bytes_max: tail_bytes_max.saturating_mul(usize::from(options.shards)) / 2,
         now: wall_clock(),
@@ -259,20 +262,16 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
 
-    if cluster.is_none() && booted.catalog.cluster().is_some() {
-        let nodes = booted.catalog.members().iter().map(|member| member.node.to_string());
-        let nodes = nodes.collect::<Vec<_>>().join(", ");
-        return Err(ServeError::Boot(BootError::Identity(format!(
-            "the data directory belongs to a cluster of the nodes {nodes}; start this one with --peers, as the others"
-        ))));
-    }
+    let membership = Membership::of(setup, arrival, &booted, &mut ports, tls.as_deref())?;
+    let files = FileShare::of(descriptors, options.shards, membership.peers);
+    files.tell_if_low(descriptors);
     let addresses = ports.addresses;
     let http = ports.http.as_ref().map(Port::address);
     let needs_tls = tls.as_ref().is_some_and(|tls| tls.is_required());
     let client_ports = ClientPorts { needs_tls, ..Addresses { http, ..addresses }.client_ports() };
     let mut kafka = setup.kafka_settings(&addresses);
     let endpoints = ports.endpoints.clone();
-    let native_host = native_host(cluster.as_ref(), addresses.native);
+
     let user_rules = logins::user_rules(setup, tls.as_deref());
     if user_rules.is_none() {
         logins::warn_if_shut(setup.logins, &booted.catalog);
@@ -300,7 +299,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
         let host = HostConfig {
             identity: Identity {
                 cluster_id: superblock.cluster_id,
-                node: options.node,
+                node,
                 shard: ShardId(number),
                 shards: options.shards,
                 endpoints: endpoints.clone(),
@@ -321,18 +320,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             damaged: damaged.clone(),
             former_logs: former_logs.take(),
         };
-        let links = cluster.as_ref().map(|cluster| {
-            let this = Introduction {
-                cluster: None,
-                node: options.node,
-                disk: superblock.disk_id,
-                generation: superblock.generation.0,
-                shard: ShardId(number),
-                ports: ports.rpc.clone(),
-                software: env!("CARGO_PKG_VERSION").to_owned(),
-            };
-            Links::new(this, cluster.peers.clone()).with_tls_needed(needs_tls)
-        });
+        let links = membership.links(ShardId(number));
         // With it, a shard that outlives the node keeps other brokers out.
         let data_directory = directory
             .descriptor()
@@ -343,9 +331,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             client_ports,
             groups: group_settings.clone().unwrap_or_default(),
             links,
-            catch_up_rate: cluster.as_ref().map_or(0, |cluster| cluster.catch_up_rate),
-            native_host: native_host.clone(),
-            accepts_loss: cluster.as_ref().is_some_and(|cluster| cluster.accepts_loss),
+            among: membership.among.clone(),
             former_ends: former_ends.clone(),
             data_directory,
             encryption: encryption.clone(),
@@ -370,13 +356,6 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let shards = Shards::spawn(shards)?;
     let http_port = ports.http;
     Ok(Node { addresses, driver, shards, http_port, http: None, voucher, reserves, disk, tls, directory })
-}
-
-/// Where native clients of other nodes are to look for this one: empty for where those find it.
-fn native_host(cluster: Option<&ClusterSetup>, listens: SocketAddr) -> String {
-    let advertised = cluster.and_then(|cluster| cluster.native_host.clone());
-    let own = (!listens.ip().is_unspecified()).then(|| listens.ip().to_string());
-    advertised.or(own).unwrap_or_default()
 }
 
 impl Node {
@@ -496,8 +475,8 @@ impl Node {
 }
 
 fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, started: Instant) {
-    let ServeOptions { node: id, shards, .. } = options;
-    let Addresses { native, rpc, kafka, kafka_tls, http } = addresses;
+    let shards = options.shards;
+    let Addresses { node: id, native, rpc, kafka, kafka_tls, http } = addresses;
     let Choice { driver, reason } = driver;
     let further = [("kafka", kafka), ("kafka_tls", kafka_tls), ("http", http), ("rpc", rpc)];
     let elapsed_ms = now().duration_since(started).as_millis();

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use ringmain_shard::ring::{BoundSocket, Sockets};
-use ringmain_wire::ids::ShardId;
+use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::messages::ShardEndpoint;
 use tracing::warn;
 
@@ -20,9 +20,11 @@ pub(crate) const RPC_SHARDS_PORT: u16 = 33_100;
 /// Where a node is found.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Addresses {
+    /// The node.
+    pub(super) node: NodeId,
     /// By native clients first.
     pub(super) native: SocketAddr,
-    /// By other nodes first; none where there are no others.
+    /// By other nodes first; none where it listens for none.
     pub(super) rpc: Option<SocketAddr>,
     /// By HTTP clients; none until it is served.
     pub(super) http: Option<SocketAddr>,
@@ -57,6 +59,26 @@ pub(super) struct Ports {
     pub(super) sockets: Vec<Sockets>,
     /// The one for HTTP.
     pub(super) http: Option<Port>,
+}
+
+impl Ports {
+    /// The first shard listens for other nodes at this port instead, if it can be had.
+    pub(super) fn move_rpc(&mut self, port: u16) {
+        let Some(wanted) =
+            self.addresses.rpc.filter(|rpc| rpc.port() != port).map(|rpc| SocketAddr::new(rpc.ip(), port))
+        else {
+            return;
+        };
+        match BoundSocket::bind_alone(wanted) {
+            Ok(bound) => {
+                (self.addresses.rpc, self.rpc[0], self.sockets[0].peer) = (Some(wanted), port, Some(bound));
+            }
+            Err(error) => warn!(
+                "other nodes know this one at port {port}, which cannot be had ({error}): they are told port {}",
+                self.rpc[0]
+            ),
+        }
+    }
 }
 
 pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
@@ -95,7 +117,7 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
         let port = Port::bind(wanted, *or_any_port);
         port.map_err(|error| ServeError::bind_for("--http", *address, error))
     });
-    let addresses = Addresses { native, rpc, kafka, kafka_tls, http: None };
+    let addresses = Addresses { node: options.node, native, rpc, kafka, kafka_tls, http: None };
     Ok(Ports { addresses, endpoints, rpc: rpc_ports, sockets, http: http.transpose()? })
 }
 
@@ -115,7 +137,7 @@ fn is_for_others(setup: &Setup, kafka: SocketAddr) -> bool {
     let ports = (0..options.shards).filter_map(|number| options.native_shards?.checked_add(number));
     let shards = ports.map(|port| SocketAddr::new(options.native.ip(), port));
     let http = http.iter().filter(|http| !http.or_any_port).map(|http| http.address);
-    let rpc = cluster.iter().map(|cluster| cluster.rpc);
+    let rpc = cluster.iter().filter(|cluster| !cluster.or_any_port).map(|cluster| cluster.rpc);
     shards.chain([options.native]).chain(http).chain(rpc).any(|other| overlap(other, kafka))
 }
 
@@ -155,11 +177,17 @@ fn bind_kafka(
 /// that is the usual port, else anywhere on the same host.
 fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeError> {
     let failed = |address| move |error| ServeError::bind_for("--rpc", address, error);
-    if number == 0 {
-        return BoundSocket::bind_alone(cluster.rpc).map_err(failed(cluster.rpc));
-    }
     let any = SocketAddr::new(cluster.rpc.ip(), 0);
-    if cluster.rpc.port() != RPC_PORT_DEFAULT {
+    if number == 0 {
+        return match BoundSocket::bind_alone(cluster.rpc) {
+            Err(error) if cluster.or_any_port && error.kind() == io::ErrorKind::AddrInUse => {
+                BoundSocket::bind_alone(any).map_err(failed(any))
+            }
+            bound => bound.map_err(failed(cluster.rpc)),
+        };
+    }
+    // No firewall stands before a node that nobody has told where to listen.
+    if cluster.rpc.port() != RPC_PORT_DEFAULT || cluster.or_any_port {
         return BoundSocket::bind_alone(any).map_err(failed(any));
     }
     let usual = SocketAddr::new(cluster.rpc.ip(), RPC_SHARDS_PORT + number);

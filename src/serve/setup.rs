@@ -10,7 +10,7 @@ use crate::access::certificates::UserRules;
 use crate::access::login::Demand;
 use crate::groups::GroupSettings;
 use crate::kafka::KafkaSettings;
-use crate::peer::PeerAddress;
+use crate::peer::{PeerAddress, host_of};
 use crate::tls::TlsSettings;
 
 use super::ports::Addresses;
@@ -35,6 +35,9 @@ pub struct Setup {
     pub(super) user_rules: Option<UserRules>,
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
+    pub(super) rack: Option<String>,
+    /// Its number is the one that its data directory has, or that a cluster gives it.
+    pub(super) takes_any_id: bool,
 }
 
 /// How a node works with others.
@@ -42,8 +45,14 @@ pub struct Setup {
 pub(super) struct ClusterSetup {
     /// Where the first shard listens for them; nodes tell each other the ports of the others.
     pub(super) rpc: SocketAddr,
+    /// Whether another port will do: the one that its cluster knows, or any where that one is taken.
+    pub(super) or_any_port: bool,
+    /// At which they find it, if that is known.
+    pub(super) rpc_host: Option<String>,
     /// Where they are found.
     pub(super) peers: Vec<PeerAddress>,
+    /// Hosts and ports of nodes of the cluster that it is to join.
+    pub(super) join: Vec<(String, u16)>,
     /// How fast each shard reads old records for them, in bytes a second.
     pub(super) catch_up_rate: u64,
     /// The host at which native clients of other nodes look for this one, if that is another than where it listens.
@@ -90,16 +99,60 @@ impl Setup {
             login_lifetime: None,
             user_rules: None,
             kafka_tls: None,
+            rack: None,
+            takes_any_id: false,
         }
     }
 
     /// The same as one of several: it listens for the others at `rpc`, and finds them where `peers` says. An entry for the node
-    /// itself is passed over, so that all nodes may have the same list.
+    /// itself is passed over, so that all nodes may have the same list. Without others it is alone until one joins it.
     #[must_use]
     pub fn with_peers(self, rpc: SocketAddr, peers: Vec<PeerAddress>) -> Self {
-        let catch_up_rate = CATCH_UP_RATE_DEFAULT;
-        let cluster = ClusterSetup { rpc, peers, catch_up_rate, native_host: None, accepts_loss: false };
+        let cluster = ClusterSetup {
+            rpc,
+            or_any_port: false,
+            rpc_host: (!rpc.ip().is_unspecified()).then(|| host_of(rpc.ip())),
+            peers,
+            join: Vec::new(),
+            catch_up_rate: CATCH_UP_RATE_DEFAULT,
+            native_host: None,
+            accepts_loss: false,
+        };
         Self { cluster: Some(cluster), ..self }
+    }
+
+    /// The same; on a new data directory it joins the cluster of the nodes that listen for others at these hosts and ports. Without
+    /// [`with_peers`](Self::with_peers) that says nothing.
+    #[must_use]
+    pub fn with_join(self, join: Vec<(String, u16)>) -> Self {
+        Self { cluster: self.cluster.map(|cluster| ClusterSetup { join, ..cluster }), ..self }
+    }
+
+    /// The same; other nodes find it at this host, if one is given. Without other nodes that says nothing.
+    #[must_use]
+    pub fn with_rpc_host(mut self, host: Option<String>) -> Self {
+        if let Some(cluster) = self.cluster.as_mut().filter(|_| host.is_some()) {
+            cluster.rpc_host = host;
+        }
+        self
+    }
+
+    /// The same; if so, it listens for other nodes at the port that its cluster knows, or at any where the one that it was given is taken.
+    #[must_use]
+    pub fn with_any_rpc_port(self, or_any_port: bool) -> Self {
+        Self { cluster: self.cluster.map(|cluster| ClusterSetup { or_any_port, ..cluster }), ..self }
+    }
+
+    /// The same; if so, its number is the one that its data directory has, or that the cluster gives it which it joins.
+    #[must_use]
+    pub fn with_any_id(self, takes_any_id: bool) -> Self {
+        Self { takes_any_id, ..self }
+    }
+
+    /// The same in a rack: copies of a partition go to different ones.
+    #[must_use]
+    pub fn with_rack(self, rack: Option<String>) -> Self {
+        Self { rack, ..self }
     }
 
     /// The same; native clients of other nodes are told to look for this one at `host`. Without other nodes that says nothing.
@@ -210,9 +263,15 @@ impl Setup {
         let tls = self.kafka_tls.as_ref().filter(|_| addresses.kafka_tls.is_some());
         // What is the same for both stands with either of them.
         let told = self.kafka.as_ref().or(tls).map(|kafka| kafka.settings.clone()).unwrap_or_default();
-        let tls = tls
-            .map(|tls| Box::new(KafkaSettings { port: port(addresses.kafka_tls), ..tls.settings.clone() }));
-        KafkaSettings { port: port(addresses.kafka), tls, ..told }
+        let listening = |address: Option<SocketAddr>, told| {
+            let bound_host = address
+                .map(|address| address.ip())
+                .filter(|ip| !ip.is_unspecified())
+                .map(|ip| ip.to_string());
+            KafkaSettings { port: port(address), bound_host, ..told }
+        };
+        let tls = tls.map(|tls| Box::new(listening(addresses.kafka_tls, tls.settings.clone())));
+        listening(addresses.kafka, KafkaSettings { tls, ..told })
     }
 
     /// Runs the broker until a signal tells it to stop.

@@ -17,6 +17,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::descriptors::FileShare;
 use super::driver::Choice;
+use super::membership::Among;
 use super::{Driver, ServeError};
 use crate::access::login::Logins;
 use crate::groups::GroupSettings;
@@ -35,14 +36,9 @@ pub(super) struct Shard {
     /// Where clients belong that come to the wrong port.
     pub(super) client_ports: ClientPorts,
     pub(super) groups: GroupSettings,
-    /// With other nodes, if there are any.
+    /// With other nodes, if it listens for any.
     pub(super) links: Option<Links>,
-    /// How fast it reads old records for those, in bytes a second.
-    pub(super) catch_up_rate: u64,
-    /// Where native clients of those look for this one.
-    pub(super) native_host: String,
-    /// Whether it goes on with what it has if all of those have lost their disks.
-    pub(super) accepts_loss: bool,
+    pub(super) among: Among,
     /// Where logs of former starts end.
     pub(super) former_ends: Vec<LogExtent>,
     pub(super) data_directory: OwnedFd,
@@ -170,9 +166,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         client_ports,
         groups,
         links,
-        catch_up_rate,
-        native_host,
-        accepts_loss,
+        among,
         former_ends,
         data_directory,
         encryption,
@@ -225,15 +219,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         }
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
-        Ok(match links {
-            Some(links) => host
-                .linked(links)
-                .with_catch_up_rate(catch_up_rate)
-                .with_native_host(native_host)
-                .with_loss_accepted(accepts_loss)
-                .with_former_ends(former_ends),
-            None => host,
-        })
+        Ok(among.link(host, links, former_ends))
     };
     match encryption {
         Some(config) => {

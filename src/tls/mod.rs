@@ -280,6 +280,14 @@ impl Files {
     }
 }
 
+/// The node that the certificate is made out for, if nodes know each other by theirs. What is wrong with the files is told by
+/// [`Tls::load`].
+pub fn certified_node(settings: &TlsSettings, now: TimestampMs) -> Option<NodeId> {
+    let Files { certificate, key, password, node_authorities, .. } = Files::read(settings).ok()?;
+    let files = IdentityFiles { certificate: &certificate, key: key.as_ref(), password: password.as_ref() };
+    node_authorities.and(Identity::of(files, &provider(), Moment::from(now)).ok()?.about.node)
+}
+
 /// Whether other nodes would take the certificate for that of this one.
 fn check_node(file: &Found, about: &Certificate, node: NodeId) -> Result<(), TlsError> {
     let remedy = || {

@@ -4,6 +4,7 @@
 //! Must not be called from within a tokio runtime.
 
 mod group;
+mod layout;
 
 use std::future::Future;
 use std::pin::{Pin, pin};

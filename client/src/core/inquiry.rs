@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ringmain_wire::native::frame::Api;
+use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::messages::{DescribeTopicRequest, MetadataRequest};
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::quotas::QuotaEntry;
@@ -42,6 +43,14 @@ pub(crate) enum Inquiry {
     Quotas,
     /// What is to become of some.
     AlterQuota(QuotaEntry),
+    /// Where partitions are, and what moves.
+    Layout(LayoutRequest),
+    /// Where some are to be.
+    Reassign(ReassignRequest),
+    /// A node is to leave.
+    Decommission(DecommissionRequest),
+    /// What it costs to go on without lost disks, and whether that is accepted.
+    Recover(RecoverRequest),
     /// Whether somebody whom the gateway serves knows a password.
     CheckPassword(CheckPasswordRequest),
 }
@@ -60,6 +69,10 @@ impl Inquiry {
             Self::AlterAcls(_) => Api::AlterAcls,
             Self::Quotas => Api::ListQuotas,
             Self::AlterQuota(_) => Api::AlterQuota,
+            Self::Layout(_) => Api::Layout,
+            Self::Reassign(_) => Api::Reassign,
+            Self::Decommission(_) => Api::Decommission,
+            Self::Recover(_) => Api::Recover,
             Self::CheckPassword(_) => Api::CheckPassword,
         }
     }
@@ -124,6 +137,18 @@ impl Inquiries {
                 Inquiry::AlterAcls(body) => {
                     connection.send(api, body, Vec::new(), deadline, purpose);
                 }
+                Inquiry::Layout(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::Reassign(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::Decommission(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::Recover(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
                 Inquiry::AlterQuota(body) => {
                     connection.send(api, body, Vec::new(), deadline, purpose);
                 }
@@ -180,6 +205,23 @@ impl Inquiries {
         if self.pending.remove(&id).is_some() {
             self.answers.push_back((id, outcome));
         }
+    }
+}
+
+impl super::ClientCore {
+    /// Asks for moves, for a driver that sees by itself what comes of them.
+    pub fn reassign(&mut self, now: Duration, request: ReassignRequest, timeout: Duration) -> RequestId {
+        self.inquire(now, Inquiry::Reassign(request), timeout)
+    }
+
+    /// The same for a node that is to leave.
+    pub fn decommission(
+        &mut self,
+        now: Duration,
+        request: DecommissionRequest,
+        timeout: Duration,
+    ) -> RequestId {
+        self.inquire(now, Inquiry::Decommission(request), timeout)
     }
 }
 

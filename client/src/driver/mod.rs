@@ -12,6 +12,7 @@ mod connecting;
 mod consumer;
 mod encryption;
 mod group;
+mod layout;
 mod metrics;
 mod permissions;
 mod producer;

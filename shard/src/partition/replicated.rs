@@ -138,6 +138,14 @@ impl Partition {
         }
     }
 
+    /// The same while it serves: it counts as led here until it is elected.
+    pub(crate) fn replicate_held(&mut self) {
+        if self.replication.is_none() {
+            self.replicate();
+            self.replication.iter_mut().for_each(|replicated| replicated.leadership = Leadership::Held);
+        }
+    }
+
     /// The vote at `place` was put into the log.
     pub(crate) fn voted(&mut self, vote: Vote, place: LogPlace) {
         self.replicate();

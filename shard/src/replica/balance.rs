@@ -44,12 +44,32 @@ impl Replicas {
         self.balanced_at = now;
         let ready = self.lent.iter().filter_map(|&id| Some((id, self.next_if_ready(now, id, store)?)));
         for (id, next) in ready.take(TRANSFERS_MAX).collect::<Vec<_>>() {
-            if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
-                // If it comes to nothing, it is tried again after as long a time.
-                leading.since = now;
-            }
-            self.transfer(now, id, Some(next), store);
+            self.give_way(now, id, next, store);
         }
+    }
+
+    /// Lets the copy that is to lead do so now, if it keeps up.
+    pub fn prefer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
+        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
+        let (Role::Leader(leading), Some(&first)) = (&copy.role, copy.wanted.0.first()) else { return };
+        if leading.is_confirmed
+            && !self.transfers.contains_key(&id)
+            && self.successors(id, store).contains(&first)
+            && leading.keeps_up(first, now, partition.end(), LACKS_AT_MOST)
+            && !copy.knows_damaged(now, first)
+            && !self.has_full_disk(now, first.node)
+        {
+            self.give_way(now, id, first, store);
+        }
+    }
+
+    /// Lets `next` lead.
+    pub(super) fn give_way(&mut self, now: Mono, id: PartitionId, next: ReplicaId, store: &mut Store) {
+        if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
+            // If it comes to nothing, it is tried again after as long a time.
+            leading.since = now;
+        }
+        self.transfer(now, id, Some(next), store);
     }
 
     /// The copy that is to lead, if it can. Of a partition that is damaged here, any that has everything: nobody can be filled from

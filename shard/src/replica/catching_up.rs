@@ -274,6 +274,7 @@ impl Replicas {
         let Some(partition) = store.partition(id) else { return };
         let (Ok(Found::Batches(bytes)), Some(copy)) = (read.result, self.copies.get_mut(&id)) else { return };
         let (me, epoch) = (copy.me, copy.epoch);
+        let is_arriving = copy.is_arriving(to, partition.voters().unwrap_or(&copy.initial));
         let Role::Leader(leading) = &mut copy.role else { return };
         let follower =
             leading.followers.iter_mut().find(|follower| follower.id == to && follower.round == round);
@@ -301,6 +302,9 @@ impl Replicas {
         }
         let body = follower.append(partition, previous, entries);
         follower.handle_sent(now, end, bytes);
+        if is_arriving {
+            self.throttle.spend(now, &body);
+        }
         self.outbox.send(to.node, Message { partition: id, epoch, from: me, body });
     }
 

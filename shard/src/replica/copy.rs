@@ -1,5 +1,6 @@
 //! One copy of a partition: the role that it has, apart from what its log says.
 
+use core::ops::RangeInclusive;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::state::{ReplicaId, Voters};
@@ -10,6 +11,7 @@ use crate::time::Mono;
 
 use super::in_sync::{InSyncBefore, Pace};
 use super::leading::Leading;
+use super::moves::Mandate;
 use super::position::Position;
 
 /// One copy.
@@ -20,6 +22,9 @@ pub(super) struct Copy {
     pub(super) initial: Voters,
     /// Who is to have a copy. Those who do not vote yet learn first.
     pub(super) wanted: Voters,
+    pub(super) mandate: Mandate,
+    /// The epochs in which it has led last, with no other leader in between.
+    pub(super) reign: Option<RangeInclusive<LeaderEpoch>>,
     /// The newest epoch that it knows. What must not be forgotten of it stands in the log: votes, and starts of epochs.
     pub(super) epoch: LeaderEpoch,
     pub(super) role: Role,
@@ -88,6 +93,8 @@ impl Copy {
         Self {
             me,
             wanted: initial.clone(),
+            mandate: Mandate::default(),
+            reign: None,
             initial,
             epoch,
             role: Role::Follower(Following::default()),

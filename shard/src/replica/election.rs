@@ -77,7 +77,10 @@ impl Replicas {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
         let Voters(voters) = self.voters(id, store);
         let is_only_one = voters.len() == 1 && has_vote(partition);
-        self.may_lead() && voters.contains(&copy.me) && (is_sound(partition) || is_only_one)
+        self.may_lead()
+            && voters.contains(&copy.me)
+            && (is_sound(partition) || is_only_one)
+            && self.may_stand_after(id, store)
     }
 
     fn is_follower(&self, id: PartitionId) -> bool {
@@ -308,13 +311,13 @@ impl Replicas {
             // The others lack what it has, and learn that before they vote.
             voters = Voters(vec![copy.me]);
         }
-        let others: BTreeSet<ReplicaId> = voters.0.iter().chain(&copy.wanted.0).copied().collect();
-        let leading = Leading::new(others.into_iter().filter(|other| *other != copy.me), before, now);
+        let leading = Leading::new(copy.others(&voters).into_iter(), before, now);
         if store.begin_epoch(id, copy.epoch, voters, true).is_err() {
             return;
         }
         (copy.tries, copy.canvassed) = (0, 0);
         copy.has_gone_on = true;
+        copy.note_elected(before.epoch);
         copy.role = Role::Leader(leading);
         self.elections.end(id);
         self.disarm(id);

@@ -17,6 +17,7 @@ use super::catching_up::SegmentRead;
 use super::copy::Role;
 use super::election::Head;
 use super::follower::{Follower, Lag};
+use super::loss::begins_era_unsafely;
 use super::message::{Answer, Message};
 use super::position::Position;
 
@@ -28,6 +29,8 @@ pub(super) struct Leading {
     /// Since when it leads, or has tried to give that away.
     pub(super) since: Mono,
     pub(super) followers: Vec<Follower>,
+    /// Behind all rounds of those that are fed no more. A copy answers with the newest that its node was told, whoever that was meant for.
+    first_round: u32,
     /// Copies that have said that they are damaged, and which other voters have not answered since.
     pub(super) unheard: BTreeMap<ReplicaId, BTreeSet<ReplicaId>>,
 }
@@ -36,7 +39,7 @@ impl Leading {
     /// Over `others`, whose logs probably go as far as `before`.
     pub(super) fn new(others: impl Iterator<Item = ReplicaId>, before: Position, now: Mono) -> Self {
         let followers = others.map(|id| Follower::new(id, before, now)).collect();
-        Self { is_confirmed: false, since: now, followers, unheard: BTreeMap::new() }
+        Self { is_confirmed: false, since: now, followers, first_round: 0, unheard: BTreeMap::new() }
     }
 
     /// What was sent to copies on `node` may be lost. False when there are none.
@@ -54,9 +57,13 @@ impl Leading {
 
     /// Feeds these copies and no others.
     pub(super) fn feed_only(&mut self, wanted: &BTreeSet<ReplicaId>, from: Position, now: Mono) {
-        self.followers.retain(|follower| wanted.contains(&follower.id));
+        for gone in self.followers.extract_if(.., |follower| !wanted.contains(&follower.id)) {
+            self.first_round = self.first_round.max(gone.round.saturating_add(1));
+        }
+        let round = self.first_round;
         let new = wanted.iter().filter(|id| !self.followers.iter().any(|follower| follower.id == **id));
-        let new: Vec<Follower> = new.map(|&id| Follower::new(id, from, now)).collect();
+        let new: Vec<Follower> =
+            new.map(|&id| Follower { round, counts_from: round, ..Follower::new(id, from, now) }).collect();
         self.followers.extend(new);
     }
 
@@ -215,6 +222,11 @@ impl Replicas {
         let Some(partition) = store.partition(id) else { return };
         let Some(copy) = self.copies.get_mut(&id) else { return };
         let (me, epoch) = (copy.me, copy.epoch);
+        if begins_era_unsafely(partition) {
+            self.open.insert(id);
+            return;
+        }
+        let (voters, is_moving) = (partition.voters().unwrap_or(&copy.initial), copy.mandate.is_moving());
         let Role::Leader(leading) = &mut copy.role else { return };
         let (mut is_open, mut begins_anew, mut lagging) = (false, false, Vec::new());
         for follower in &mut leading.followers {
@@ -225,10 +237,19 @@ impl Replicas {
             let is_there = is_heard && !is_congested;
             let is_sent = is_there && !follower.replaces;
             follower.was_sent_all &= is_sent;
-            while is_sent && let Some(body) = follower.poll_append(now, partition) {
+            let is_arriving = is_moving && !voters.0.contains(&follower.id);
+            while is_sent
+                && (!is_arriving || self.throttle.is_free(now))
+                && let Some(body) = follower.poll_append(now, partition)
+            {
+                if is_arriving {
+                    self.throttle.spend(now, &body);
+                }
                 self.outbox.send(node, Message { partition: id, epoch, from: me, body });
             }
-            let may_read = is_there && follower.has_room_for_pieces();
+            let is_throttled = is_arriving && !self.throttle.is_free(now);
+            follower.was_sent_all &= !is_throttled;
+            let may_read = is_there && !is_throttled && follower.has_room_for_pieces();
             match follower.lags.filter(|_| may_read) {
                 Some(Lag::Segment) if follower.next.offset >= partition.log_start() => {
                     lagging.push((follower.id, follower.round, Some(follower.next)));
@@ -243,7 +264,8 @@ impl Replicas {
                 Some(Lag::Reading) | None => {}
             }
             // Who is sent nothing for now goes on when there is room, although nothing else happens.
-            is_open |= is_heard && (is_congested || follower.is_open(partition.high_watermark()));
+            is_open |=
+                is_heard && (is_congested || is_throttled || follower.is_open(partition.high_watermark()));
         }
         if is_open {
             self.open.insert(id);

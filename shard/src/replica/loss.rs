@@ -11,6 +11,7 @@ use ringmain_wal::state::{ReplicaId, Vote, Voters};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use tracing::warn;
 
+use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
@@ -19,9 +20,21 @@ use super::copy::Role;
 use super::position::Position;
 use super::refill::gives_none;
 
-/// Epochs that lost copies may have begun among themselves. If one of them is found again after all, its records are not to be taken for
-/// those that others wrote since.
-const EPOCHS_LEFT_OUT: i32 = 100_000;
+/// Who goes on without most voters does so in the first epoch of the next such span. Lost copies may have begun epochs among themselves: if
+/// one of them is found again after all, its records are not to be taken for those that others wrote since.
+const EPOCHS_OF_ERA: i32 = 1_000_000;
+/// A log that has come so near to the end of its era has used it up by elections, and goes on in the next.
+const LAST_OF_ERA: i32 = 1_000;
+
+const fn era(epoch: LeaderEpoch) -> i32 {
+    epoch.get() / EPOCHS_OF_ERA
+}
+
+/// Whether the newest epoch of a log begins an era, and may yet be taken back by a crash. Copies that heard of it meanwhile would be ahead of
+/// the one that has everything.
+pub(super) fn begins_era_unsafely(partition: &Partition) -> bool {
+    era(partition.durable().epoch) < era(partition.leader_epoch())
+}
 
 impl Replicas {
     /// These copies are voters no longer. What only they had is gone: to be called only when none of them can answer ever again.
@@ -118,7 +131,22 @@ impl Replicas {
     /// The newest epoch that there may be before a copy stands.
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
-        let has_lost = self.named_voters(id, store) != self.voters(id, store);
-        if has_lost { LeaderEpoch(known.get().saturating_add(EPOCHS_LEFT_OUT)) } else { known }
+        if self.has_lost_voters(id, store) {
+            return LeaderEpoch((era(known) + 1).saturating_mul(EPOCHS_OF_ERA) - 1);
+        }
+        known
+    }
+
+    fn has_lost_voters(&self, id: PartitionId, store: &Store) -> bool {
+        self.named_voters(id, store) != self.voters(id, store)
+    }
+
+    /// Whether a copy may stand behind the newest epoch that it knows. Not where it has only heard of an era: copies that were given up are a
+    /// majority of the voters that they know, and would outvote the one that went on.
+    pub(super) fn may_stand_after(&self, id: PartitionId, store: &Store) -> bool {
+        let (Some(known), Some(partition)) = (self.epoch(id), store.partition(id)) else { return false };
+        let last = partition.shape().end_position().epoch;
+        era(known) <= era(LeaderEpoch(last.get().saturating_add(LAST_OF_ERA)))
+            || self.has_lost_voters(id, store)
     }
 }

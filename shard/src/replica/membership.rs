@@ -1,38 +1,76 @@
 //! Who has a copy, and who of them votes: one change at a time, and learners only once they have caught up.
 //!
-//! Voters stand in the start of an epoch, so a leader that changes them stands again: the old voters elect it, the new ones commit.
+//! Voters stand in the start of an epoch, so a leader that changes them stands again: the old voters elect it, the new ones commit. A copy
+//! that moves goes through: learn, vote, hand over, leave. Only one whose node has another copy by now leaves first.
 
 use std::collections::BTreeSet;
 
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{Offset, PartitionId};
 
+use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
+use super::balance::LACKS_AT_MOST;
+use super::copy::{Copy, Role};
+use super::leading::Leading;
+use super::moves::Mandate;
+use super::refill::KNOWS_AFTER;
 
 /// So many records may a learner lack when it is made a voter, or what came in the last moment: what is committed then waits for it at
 /// most that long.
 const LEARNER_LACKS_MAX: i64 = 1_000;
 
+/// What brings the voters of a partition nearer to those that are wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// These vote, of which one has come or gone.
+    Voters(Voters),
+    /// This copy leads, so that the one here can go.
+    Leader(ReplicaId),
+}
+
+impl Copy {
+    /// The other copies that its leader feeds, where these vote.
+    pub(super) fn others(&self, Voters(voters): &Voters) -> BTreeSet<ReplicaId> {
+        let all = voters.iter().chain(&self.wanted.0).chain(self.mandate.learners());
+        all.copied().filter(|other| *other != self.me).collect()
+    }
+
+    /// Whether these are the voters that are wanted, in any order.
+    pub(super) fn has_wanted(&self, Voters(voters): &Voters) -> bool {
+        let Voters(wanted) = &self.wanted;
+        wanted.is_empty() || voters.len() == wanted.len() && voters.iter().all(|voter| wanted.contains(voter))
+    }
+}
+
 impl Replicas {
-    /// Who is to have a copy of a partition from now on.
+    /// Who is to have a copy of a partition from now on. They are on the nodes that have always had it.
     pub fn want(&mut self, now: Mono, id: PartitionId, wanted: Voters, store: &Store) {
+        self.want_by(now, id, wanted, Mandate::SameNodes, store);
+    }
+
+    /// Who is to vote on a partition from now on, and what its leader may do for that.
+    pub fn want_by(&mut self, now: Mono, id: PartitionId, wanted: Voters, mandate: Mandate, store: &Store) {
         let voters = self.voters(id, store);
         let Some(copy) = self.copies.get_mut(&id) else { return };
-        copy.wanted = wanted;
+        (copy.wanted, copy.mandate) = (wanted, mandate);
+        let others = copy.others(&voters);
         if let Role::Leader(leading) = &mut copy.role
             && let Some(partition) = store.partition(id)
         {
-            let others: BTreeSet<ReplicaId> = voters.0.iter().chain(&copy.wanted.0).copied().collect();
-            let others = others.into_iter().filter(|other| *other != copy.me).collect();
             leading.feed_only(&others, partition.shape().end_position(), now);
             self.due.insert(id);
             self.changing.insert(id);
             self.note_leading(id);
         }
+    }
+
+    /// What the copy of a partition on this shard is called.
+    pub fn copy_here(&self, id: PartitionId) -> Option<ReplicaId> {
+        self.copies.get(&id).map(|copy| copy.me)
     }
 
     /// Whether this copy leads.
@@ -45,41 +83,114 @@ impl Replicas {
         for id in core::mem::take(&mut self.changing) {
             let Some(copy) = self.copies.get(&id) else { continue };
             let Role::Leader(leading) = &copy.role else { continue };
-            let Voters(voters) = self.voters(id, store);
-            let (voters, wanted): (BTreeSet<_>, BTreeSet<_>) =
-                (voters.iter().collect(), copy.wanted.0.iter().collect());
-            if wanted.is_empty() || voters == wanted {
+            if copy.has_wanted(&self.voters(id, store)) && !copy.mandate.is_moving() {
                 continue;
             }
-            let voters = if leading.is_confirmed { self.next_voters(id, store) } else { None };
             self.changing.insert(id);
-            if voters.is_some() {
-                self.stand(now, id, voters, store);
+            let next = if leading.is_confirmed { self.next(id, store) } else { None };
+            match next {
+                Some(Next::Voters(voters)) if copy.may_change_voters() => {
+                    self.stand(now, id, Some(voters), store);
+                }
+                Some(Next::Leader(next)) if now >= leading.since + KNOWS_AFTER => {
+                    self.give_way(now, id, next, store);
+                }
+                _ => {}
             }
         }
     }
 
-    /// The voters with one of them gone or come, if there is something to be changed and it can be now.
-    fn next_voters(&self, id: PartitionId, store: &Store) -> Option<Voters> {
-        let copy = self.copies.get(&id)?;
+    /// What is to be changed next, if there is something and it can be now.
+    pub(super) fn next(&self, id: PartitionId, store: &Store) -> Option<Next> {
+        let (copy, partition) = (self.copies.get(&id)?, store.partition(id)?);
         let Role::Leader(leading) = &copy.role else { return None };
-        let partition = store.partition(id)?;
         let voters = partition.voters().unwrap_or(&copy.initial);
-        if copy.wanted.0.is_empty() || *voters == copy.wanted {
+        if copy.has_wanted(voters) || self.transfers.contains_key(&id) {
             return None;
         }
-        let is_unwanted = |voter: &&ReplicaId| **voter != copy.me && !copy.wanted.0.contains(voter);
-        if let Some(&gone) = voters.0.iter().find(is_unwanted) {
-            return Some(Voters(voters.0.iter().copied().filter(|voter| *voter != gone).collect()));
+        let view = View { replicas: self, copy, leading, partition, voters: &voters.0 };
+        let is_wanted_node = |voter: &ReplicaId| copy.wanted.0.iter().any(|wanted| wanted.node == voter.node);
+        if copy.mandate == Mandate::SameNodes && !voters.0.iter().all(is_wanted_node) {
+            // It has moved, and this node has yet to hear of that.
+            return None;
         }
-        let needed = Offset(partition.end().get() - LEARNER_LACKS_MAX);
-        // Where producers write fast, more than that is always under way, also to a learner that keeps up.
-        let is_ready = |id: ReplicaId| {
-            leading.matched(id).is_some_and(|matched| matched >= needed)
-                || leading.is_whole(id, self.looked_at, partition.end())
+        // A vote names a node: it must never count for the next copy there.
+        if let Some(lost) = view.unwanted().find(|voter| *voter != copy.me && is_wanted_node(voter)) {
+            return Some(view.without(lost));
+        }
+        if view.coming().next().is_some() { view.add() } else { view.remove() }
+    }
+}
+
+/// The copies of a partition as its leader sees them.
+struct View<'a> {
+    replicas: &'a Replicas,
+    copy: &'a Copy,
+    leading: &'a Leading,
+    partition: &'a Partition,
+    voters: &'a [ReplicaId],
+}
+
+impl View<'_> {
+    fn coming(&self) -> impl Iterator<Item = ReplicaId> {
+        self.copy.wanted.0.iter().copied().filter(|wanted| !self.voters.contains(wanted))
+    }
+
+    fn unwanted(&self) -> impl Iterator<Item = ReplicaId> {
+        self.voters.iter().copied().filter(|voter| !self.copy.wanted.0.contains(voter))
+    }
+
+    fn without(&self, gone: ReplicaId) -> Next {
+        Next::Voters(Voters(self.voters.iter().copied().filter(|voter| *voter != gone).collect()))
+    }
+
+    /// Whether a copy is there, and lacks nothing but what is under way.
+    fn is_whole(&self, id: ReplicaId) -> bool {
+        let (now, end) = (self.replicas.looked_at, self.partition.end());
+        id == self.copy.me
+            || self.replicas.is_heard(id.node)
+                && self.leading.is_whole(id, now, end)
+                && !self.copy.knows_damaged(now, id)
+    }
+
+    /// Whether it lacks so little that nobody would notice waiting for it.
+    fn keeps_up(&self, id: ReplicaId) -> bool {
+        self.is_whole(id)
+            && self.leading.keeps_up(id, self.replicas.looked_at, self.partition.end(), LACKS_AT_MOST)
+    }
+
+    /// A learner that has caught up votes.
+    fn add(&self) -> Option<Next> {
+        let end = self.partition.end();
+        let is_lacking = !matches!(self.copy.mandate, Mandate::Learners(_)) && !self.copy.mandate.is_moving();
+        let is_ready = |id: &ReplicaId| {
+            if !is_lacking {
+                // Nothing is gained by hurrying.
+                return self.keeps_up(*id);
+            }
+            // Where producers write fast, more than that is always under way, also to a learner that keeps up.
+            self.leading.matched(*id).is_some_and(|matched| matched >= Offset(end.get() - LEARNER_LACKS_MAX))
+                || self.leading.is_whole(*id, self.replicas.looked_at, end)
         };
-        let come = copy.wanted.0.iter().find(|wanted| !voters.0.contains(wanted) && is_ready(**wanted))?;
-        Some(Voters(voters.0.iter().chain([come]).copied().collect()))
+        let ready: Vec<ReplicaId> = self.coming().filter(is_ready).collect();
+        // Two voters need each other: a lone one takes the first in when the second can follow at once.
+        let needed = if self.voters.len() == 1 && !is_lacking { self.coming().count().min(2) } else { 1 };
+        let come = ready.first().filter(|_| ready.len() >= needed)?;
+        Some(Next::Voters(Voters(self.voters.iter().chain([come]).copied().collect())))
+    }
+
+    /// All that are wanted vote, and one of the others goes.
+    fn remove(&self) -> Option<Next> {
+        let Voters(wanted) = &self.copy.wanted;
+        if !wanted.contains(&self.copy.me) {
+            return wanted.iter().copied().find(|next| self.keeps_up(*next)).map(Next::Leader);
+        }
+        if let Some(gone) = self.unwanted().find(|voter| !self.replicas.is_heard(voter.node)) {
+            return Some(self.without(gone));
+        }
+        // One that has the records goes only when all that stay have them.
+        let gone = self.unwanted().next().filter(|_| wanted.iter().all(|stays| self.is_whole(*stays)))?;
+        Some(self.without(gone))
     }
 }
 
@@ -88,7 +199,7 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
-    use crate::replica::leading::Leading;
+
     use crate::replica::position::Position;
     use crate::replica::testing::{ID, copy_on, follower};
 
@@ -109,9 +220,9 @@ mod tests {
             let copy = replicas.copies.get_mut(&ID).unwrap();
             copy.wanted = Voters(copies.to_vec());
             copy.role = Role::Leader(leading);
-            replicas.next_voters(ID, &store)
+            replicas.next(ID, &store)
         };
         assert_eq!(next_voters(9_000), None, "it never had everything");
-        assert_eq!(next_voters(4_000), Some(Voters(copies.to_vec())), "the rest is under way");
+        assert_eq!(next_voters(4_000), Some(Next::Voters(Voters(copies.to_vec()))), "the rest is under way");
     }
 }

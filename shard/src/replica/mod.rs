@@ -18,15 +18,18 @@
 //! | A log gives way to the beginning of another only where it lacks that, and keeps its vote. | `LogShape::needs`, `handle_restart` |
 //! | Who deletes records is told so when an entry behind that is committed, which no copy takes before the log start. | `take`, `look_for_deletions` |
 //! | Voters change one at a time, once the start of the leader's epoch is committed. | `look_for_members` |
+//! | Those of a partition that has moved change only by what was decided since its leader was elected. | `may_change_voters` |
 //! | A copy that lost what it had acknowledged gives no vote before it has everything again. | `no_vote`, `look_for_votes` |
 //! | One that may have forgotten a vote acknowledges nothing before all others follow the same leader. | `can_spare`, `note_follows` |
 //! | Where most voters are lost for good, one goes on only if all copies that are left vote for it. | `inherit`, `are_enough` |
+//! | It does so in a new million of epochs, in which nobody stands who has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
 //! Reading order: `position` (logs compared), `message`, this file (the copies of a shard), `election`, `leading`, `follower`, `entries`,
-//! `following`, `room`, `emptied`, `membership`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`, `balance`, `refill`,
-//! `deletions`, `log_starts`, `catching_up`, `crowd`, `loss`.
+//! `following`, `room`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`, `balance`,
+//! `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `crowd`, `loss`.
 
 pub mod message;
+pub mod moves;
 pub mod position;
 pub mod status;
 
@@ -54,6 +57,7 @@ mod room;
 mod stalls;
 #[cfg(test)]
 mod testing;
+mod throttle;
 mod transfer;
 
 use core::time::Duration;
@@ -77,6 +81,7 @@ use outbox::Outbox;
 use pause::LOOKS_WITHIN;
 use position::Position;
 use refill::epoch_of;
+use throttle::Throttle;
 use transfer::{Succession, Transfer, succession};
 
 /// A peer that says nothing for so long counts as gone; each says something several times in that time.
@@ -162,6 +167,7 @@ pub struct Replicas {
     unsound: BTreeSet<PartitionId>,
     told_damage_at: Mono,
     catching_up: CatchingUp,
+    throttle: Throttle,
     paced_at: Mono,
     looked_at: Mono,
     /// This shard stood still until then, and others may have decided something that it has not heard yet.
@@ -201,6 +207,7 @@ impl Replicas {
             unsound: BTreeSet::new(),
             told_damage_at: Mono::default(),
             catching_up: CatchingUp::default(),
+            throttle: Throttle::default(),
             paced_at: Mono::default(),
             looked_at: Mono::default(),
             woken_at: None,
@@ -258,7 +265,9 @@ impl Replicas {
         }
         let voters = partition.voters().unwrap_or(&initial);
         let rank = voters.0.iter().position(|voter| *voter == me).unwrap_or(voters.0.len());
-        self.copies.insert(id, Copy::new(me, initial, epoch));
+        // One that arrives after others were given up is no survivor: it must not take itself for the only one left.
+        let has_gone_on = !self.lost.is_empty() && !initial.0.contains(&me);
+        self.copies.insert(id, Copy { has_gone_on, ..Copy::new(me, initial, epoch) });
         self.arm(id, now + RANK_STEP * u32::try_from(rank).unwrap_or(u32::MAX));
     }
 

@@ -93,7 +93,7 @@ impl Replicas {
         let Some(copy) = self.copies.get(&id) else { return Vec::new() };
         let Role::Leader(leading) = &copy.role else { return Vec::new() };
         let voters = partition.voters().unwrap_or(&copy.initial);
-        let copies: BTreeSet<ReplicaId> = voters.0.iter().chain(&copy.wanted.0).copied().collect();
+        let copies: BTreeSet<ReplicaId> = copy.others(voters).into_iter().chain([copy.me]).collect();
         let status = |other: ReplicaId| {
             if other == copy.me {
                 return CopyStatus { node: other.node, is_in_sync: true, lag: Some(0), lacks: Some(0) };
@@ -121,10 +121,15 @@ impl Replicas {
         self.short_of_copies(store).count() as u64
     }
 
-    /// The nodes of these copies.
+    /// These copies.
+    pub fn lagging<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (PartitionId, NodeId)> {
+        self.short_of_copies(store).flat_map(|(id, nodes)| nodes.into_iter().map(move |node| (id, node)))
+    }
+
+    /// Their nodes.
     pub fn behind(&self, store: &Store) -> Vec<NodeBehind> {
         let mut partitions: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for node in self.short_of_copies(store).flatten() {
+        for (_, node) in self.lagging(store) {
             *partitions.entry(node).or_default() += 1;
         }
         let behind = partitions.into_iter();
@@ -153,18 +158,21 @@ impl Replicas {
     }
 
     /// Of each partition led here that is not whole, the nodes whose copies are lacking; none where its leader does not know yet.
-    fn short_of_copies(&self, store: &Store) -> impl Iterator<Item = Vec<NodeId>> {
+    fn short_of_copies(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
         let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
         self.copies.iter().filter_map(move |(&id, copy)| {
             let partition = store.partition(id)?;
             let leading = match &copy.role {
                 Role::Leader(leading) => leading,
                 // Who stands again to change the voters leads on.
-                Role::Candidate { voters, .. } => return voters.is_some().then(Vec::new),
+                Role::Candidate { voters, .. } => {
+                    return (voters.is_some() && !copy.mandate.is_moving()).then(|| (id, Vec::new()));
+                }
                 Role::Follower(_) | Role::Canvassing { .. } => return None,
             };
             let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
-            let Voters(wanted) = &copy.wanted;
+            // While a partition moves, those that vote have it; copies that are being filled for that are missed by nobody.
+            let wanted = if copy.mandate.is_moving() { voters } else { &copy.wanted.0 };
             let is_whole = |other: &ReplicaId| {
                 *other == copy.me
                     || heard.contains(&other.node)
@@ -173,7 +181,7 @@ impl Replicas {
             let has_voters = wanted.is_empty() || voters.len() == wanted.len();
             let lacking = wanted.iter().filter(|&other| !voters.contains(other) || !is_whole(other));
             let lacking: Vec<NodeId> = lacking.map(|other| other.node).collect();
-            (!leading.is_confirmed || !has_voters || !lacking.is_empty()).then_some(lacking)
+            (!leading.is_confirmed || !has_voters || !lacking.is_empty()).then_some((id, lacking))
         })
     }
 
@@ -182,6 +190,9 @@ impl Replicas {
     pub fn catching_up(&self, store: &Store, is_led: impl Fn(PartitionId) -> bool) -> u64 {
         let is_behind = |&(&id, copy): &(&PartitionId, &Copy)| {
             let Some(partition) = store.partition(id) else { return false };
+            if copy.is_arriving(copy.me, partition.voters().unwrap_or(&copy.initial)) {
+                return false;
+            }
             let following = match &copy.role {
                 Role::Follower(following) if following.leader.is_some() => following,
                 // Its leader has not said yet what there is.
@@ -191,8 +202,9 @@ impl Replicas {
             let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
             let lags =
                 |committed| following.pace.lags(self.looked_at, partition.end(), committed, UNDER_WAY_WITHIN);
+            let lacks_vote = !voters.contains(&copy.me) && !copy.mandate.learners().contains(&copy.me);
             // Who stood still goes by what its leaders said before.
-            self.has_just_woken() || !voters.contains(&copy.me) || following.committed.is_none_or(lags)
+            self.has_just_woken() || lacks_vote || following.committed.is_none_or(lags)
         };
         self.copies.iter().filter(is_behind).count() as u64
     }

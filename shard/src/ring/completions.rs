@@ -119,7 +119,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         let Some(protocol) = self.listeners.completed(listener, socket.is_ok()) else { return };
         match socket {
             Ok(socket) => {
-                let ends = if protocol == Listener::Peer { None } else { ends(&socket) };
+                let ends = ends(&socket);
                 match self.connections.insert(socket, party(protocol)) {
                     Some(connection) => {
                         self.event(Event::Accepted {

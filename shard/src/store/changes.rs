@@ -14,7 +14,7 @@ use super::{Store, Ticket, code_of, resident};
 
 impl Store {
     /// Forgets a partition. Whoever waits for it is told that it is unknown. The log is told too, so that replay can
-    /// forget it; what is in the log already means nothing any more, because its topic id never comes back.
+    /// forget it; what is in the log already means nothing any more, also where the partition comes back.
     pub fn remove<M>(&mut self, id: PartitionId, effects: &mut Effects<M>) {
         let Some(slot) = self.slots.remove(&id) else { return };
         let tickets = self.pending.cut(slot, None);

@@ -28,6 +28,33 @@ impl Store {
         }
     }
 
+    /// A partition that had its only copy here gets others. It takes no records until it is elected; who waits for the log waits on.
+    pub fn replicate(&mut self, id: PartitionId) {
+        if let Ok(slot) = self.slot(id) {
+            resident(&mut self.residents, slot).partition.replicate_held();
+        }
+    }
+
+    /// Adds an empty copy of a partition that moves here. False, and nothing is done, while files of an earlier one are being removed.
+    pub fn create_arriving(&mut self, id: PartitionId) -> bool {
+        if self.slots.contains_key(&id) || self.removal.concerns_partition(id) {
+            return false;
+        }
+        // Logs of former starts may have an earlier one, which a start has left out without saying so.
+        let Ok(sequence) = self.commit.append_entry(id, PartitionChange::PartitionDrop) else { return false };
+        self.pending.push_void(sequence);
+        self.insert(Partition::new_replica(id));
+        self.compaction.begin_anew(id);
+        self.forget_damage(id);
+        true
+    }
+
+    /// The copy of a partition that has moved away goes, with its files. Who waits for it is told to ask the leader.
+    pub fn remove_copy<M>(&mut self, id: PartitionId, effects: &mut Effects<M>) {
+        self.step_down(id);
+        self.remove(id, effects);
+    }
+
     /// The newest group that has something; once it is durable, so is all that was logged before.
     pub fn logged_upto(&self) -> Sequence {
         self.pending.newest().unwrap_or_else(|| self.commit.mark())

@@ -43,7 +43,8 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     let health = loop {
         let asked = with_client(&in_time(&arguments.broker, until), async |client| {
             let (stats, cluster) = (client.stats().await?, if_known(client.describe_cluster().await)?);
-            Ok(HealthDocument::new(&stats, cluster.as_ref()))
+            let under_way = if_known(client.layout(false).await)?.unwrap_or_default().under_way;
+            Ok(HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) })
         });
         let is_fine = asked.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {
@@ -56,6 +57,9 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
             write_text(&healthy_words(&health))?;
         }
         Format::Text => write_text(&format!("{}\n", health.problems.join("\n")))?,
+    }
+    if format == Format::Text {
+        health.under_way.iter().try_for_each(|words| write_text(&format!("under way: {words}\n")))?;
     }
     if health.healthy {
         return Ok(());

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription, NodeDriver};
+use ringmain_wire::native::layout::LayoutResponse;
 use ringmain_wire::native::messages::StatsResponse;
 
 use crate::cli::arguments::{BrokerArguments, Format};
@@ -13,7 +14,9 @@ use crate::cli::output::{Table, write_document, write_text};
 use crate::cli::session::{if_known, with_client};
 
 use super::stages;
-use crate::documents::InfoDocument;
+use crate::cli::time::format_time;
+use crate::documents::{InfoDocument, LayoutDocument};
+use crate::plural::size;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  ringmain cluster info --format json\n  ringmain cluster info --stages")]
@@ -27,20 +30,24 @@ pub(in crate::cli) struct InfoArguments {
 
 /// Prints the nodes of the cluster, and what the shards of the one that answers hold and have done.
 pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failure> {
-    let (stats, cluster, drivers, latencies) = with_client(&arguments.broker, async |client| {
+    let (stats, cluster, drivers, latencies, layout) = with_client(&arguments.broker, async |client| {
         let stats = client.stats().await?;
         let latencies = if arguments.stages { Some(client.stages().await?.of_all_shards()) } else { None };
         let cluster = if_known(client.describe_cluster().await)?;
-        Ok((stats, cluster, if_known(client.drivers().await)?.unwrap_or_default(), latencies))
+        let layout = if_known(client.layout(false).await)?
+            .filter(|layout| layout.nodes.len() + layout.former_nodes.len() > 1);
+        Ok((stats, cluster, if_known(client.drivers().await)?.unwrap_or_default(), latencies, layout))
     })?;
     match format {
         Format::Json => {
-            write_document(&InfoDocument::new(&stats, latencies.as_deref(), cluster.as_ref(), &drivers))
+            let info = InfoDocument::new(&stats, latencies.as_deref(), cluster.as_ref(), &drivers);
+            write_document(&InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info })
         }
         Format::Text => {
             let latencies =
                 latencies.map_or(String::new(), |latencies| format!("\n{}", stages::text(&latencies)));
-            write_text(&(text(&stats, cluster.as_ref(), &drivers) + &latencies))
+            let history = layout.as_ref().map(history).unwrap_or_default();
+            write_text(&(text(&stats, cluster.as_ref(), &drivers) + &latencies + &history))
         }
     }
 }
@@ -74,6 +81,24 @@ fn nodes(cluster: &ClusterDescription, drivers: &[NodeDriver]) -> String {
     }
     let problems: String = cluster.problems.iter().map(|problem| format!("problem: {problem}\n")).collect();
     format!("{}{problems}\n", table.render())
+}
+
+/// Racks, who has come and gone, and what is under way: a line each, below an empty one.
+fn history(layout: &LayoutResponse) -> String {
+    let members = layout.nodes.iter().filter_map(|member| {
+        let rack = member.rack.as_ref().map(|rack| format!("is in rack {rack}"));
+        let joined = member.joined.map(|at| format!("joined at {}", format_time(at)));
+        let learns = (!member.votes).then(|| "has no vote on the metadata".to_owned());
+        let said: Vec<String> = [rack, joined, learns].into_iter().flatten().collect();
+        (!said.is_empty()).then(|| format!("node {} {}\n", member.node, said.join(", ")))
+    });
+    let former = layout.former_nodes.iter().map(|node| format!("node {node} has been decommissioned\n"));
+    let recoveries = layout.recoveries.iter().map(|recovery| {
+        format!("at {} node {} went on without lost disks\n", format_time(recovery.at), recovery.node)
+    });
+    let under_way = layout.under_way.iter().map(|words| format!("under way: {words}\n"));
+    let lines: String = members.chain(former).chain(recoveries).chain(under_way).collect();
+    if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
 /// What carries out the IO of a node; empty where that is not known.
@@ -134,18 +159,6 @@ fn rows(stats: &StatsResponse) -> Vec<(String, BTreeMap<u16, String>)> {
         }
     }
     rows
-}
-
-/// Bytes with the largest binary unit of which there is at least one, to a tenth.
-fn size(bytes: u64) -> String {
-    let units = [("TiB", 40_u32), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|&(_, bits)| bytes >> bits > 0) {
-        None => format!("{bytes} B"),
-        Some((unit, bits)) => {
-            let tenths = (u128::from(bytes) * 10) >> bits;
-            format!("{}.{} {unit}", tenths / 10, tenths % 10)
-        }
-    }
 }
 
 #[cfg(test)]

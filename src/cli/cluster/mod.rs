@@ -1,16 +1,25 @@
 //! `ringmain cluster …`.
 
+mod balance;
+mod decommission;
 mod health;
 mod info;
+mod moves;
+mod plan;
+mod reassign;
+mod recover;
 mod stages;
 
 use clap::Subcommand;
 
+use self::balance::BalanceArguments;
+use self::decommission::DecommissionArguments;
 use self::health::HealthArguments;
 use self::info::InfoArguments;
+use self::reassign::ReassignArguments;
+use self::recover::RecoverArguments;
 use super::arguments::Format;
 use super::failure::Failure;
-use super::not_yet::Ignored;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterVerb {
@@ -18,24 +27,14 @@ pub(super) enum ClusterVerb {
     Info(InfoArguments),
     /// Say whether the node serves as it should; exit code 10 where it does not.
     Health(HealthArguments),
-    #[command(hide = true)]
-    Reassign(Ignored),
-    #[command(hide = true)]
-    Decommission(Ignored),
-    #[command(hide = true)]
-    Balance(Ignored),
-}
-
-impl ClusterVerb {
-    /// The command's name where it is not in this version.
-    pub(super) const fn not_yet(&self) -> Option<&'static str> {
-        match self {
-            Self::Info(_) | Self::Health(_) => None,
-            Self::Reassign(_) => Some("cluster reassign"),
-            Self::Decommission(_) => Some("cluster decommission"),
-            Self::Balance(_) => Some("cluster balance"),
-        }
-    }
+    /// Move partitions to other nodes, or give them more or fewer copies; show how far that is.
+    Reassign(ReassignArguments),
+    /// Move everything away from a node, and take it out of the cluster.
+    Decommission(DecommissionArguments),
+    /// Spread copies and leaders evenly over the nodes, by their number and their load.
+    Balance(BalanceArguments),
+    /// Go on without data directories that are lost for good; says first what that costs.
+    Recover(RecoverArguments),
 }
 
 /// Runs one of them.
@@ -43,8 +42,9 @@ pub(super) fn run(verb: &ClusterVerb, format: Format) -> Result<(), Failure> {
     match verb {
         ClusterVerb::Info(arguments) => info::run(arguments, format),
         ClusterVerb::Health(arguments) => health::run(arguments, format),
-        ClusterVerb::Reassign(_) | ClusterVerb::Decommission(_) | ClusterVerb::Balance(_) => {
-            unreachable!("refused before")
-        }
+        ClusterVerb::Reassign(arguments) => reassign::run(arguments, format),
+        ClusterVerb::Decommission(arguments) => decommission::run(arguments, format),
+        ClusterVerb::Balance(arguments) => balance::run(arguments, format),
+        ClusterVerb::Recover(arguments) => recover::run(arguments, format),
     }
 }

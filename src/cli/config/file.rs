@@ -13,7 +13,7 @@ use crate::cli::failure::Failure;
 const PATH_DEFAULT: &str = "/etc/ringmain/ringmain.toml";
 
 /// Settings that are text with commas, for which a file may have a list.
-const LISTS: [&str; 2] = ["node.peers", "listen.http_names"];
+const LISTS: [&str; 3] = ["node.peers", "node.join", "listen.http_names"];
 
 /// What a file says, by name of the setting, as text.
 #[derive(Debug)]

@@ -39,7 +39,22 @@ pub(in crate::cli) fn parse_peers(text: &str) -> Result<Vec<PeerAddress>, String
 
 fn parse_peer(entry: &str) -> Option<PeerAddress> {
     let (id, address) = entry.split_once('@')?;
-    let node = NodeId(id.parse().ok()?);
+    let (node, (host, port)) = (NodeId(id.parse().ok()?), parse_host_and_port(address)?);
+    Some(PeerAddress { node, host, port })
+}
+
+/// Nodes to be asked, each by its host, and its port if that is another than 33092.
+pub(in crate::cli) fn parse_join(text: &str) -> Result<Vec<(String, u16)>, String> {
+    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+    let parse = |entry: &str| {
+        parse_host_and_port(entry).ok_or_else(|| {
+            format!("{entry:?} is not an address: expected HOST or HOST:PORT, as in broker-1:33092")
+        })
+    };
+    entries.map(parse).collect()
+}
+
+fn parse_host_and_port(address: &str) -> Option<(String, u16)> {
     let (host, port) = match address.parse::<SocketAddr>() {
         Ok(literal) => (bracketed(&literal), literal.port()),
         Err(_) => {
@@ -56,7 +71,7 @@ fn parse_peer(entry: &str) -> Option<PeerAddress> {
             !host.is_empty() && host.chars().all(|letter| letter.is_alphanumeric() || "-._".contains(letter))
         }
     };
-    (is_host(&host) && port != 0).then_some(PeerAddress { node, host, port })
+    (is_host(&host) && port != 0).then_some((host, port))
 }
 
 /// The host of an address, as it stands in front of a port.

@@ -84,7 +84,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} hears too few nodes of its cluster: records and changes of topics are refused there"
-          description: "More than half of the nodes have to hear each other. `ringmain cluster health` says which are missing: start them, or repair the network. No acknowledged record is lost meanwhile. If their disks are lost for good, see docs/cluster.md#one-node-is-left."
+          description: "More than half of the nodes have to hear each other. `ringmain cluster health` says which are missing: start them, or repair the network. No acknowledged record is lost meanwhile. If their disks are lost for good, see docs/cluster.md#when-most-disks-are-lost."
       - alert: RingmainClocksDiffer
         expr: max by (instance) (ringmain_clock_difference_seconds) > 10
         for: 1m

@@ -2,42 +2,169 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use clap::Args;
 use ringmain_wire::ids::NodeId;
 
 use super::tls::{self, Guarded};
+use super::{NATIVE_DEFAULT, checked};
+use crate::access::login::Demand;
 use crate::cli::config::Values;
-use crate::cli::config::addresses::{parse_address, parse_address_or_off};
-use crate::cli::config::peers::parse_peers;
+use crate::cli::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
+use crate::cli::config::keys::parse_demand;
+use crate::cli::config::peers::{parse_join, parse_peers};
 use crate::cli::failure::Failure;
+use crate::cli::size::parse_size;
 use crate::peer::{PeerAddress, RPC_PORT_DEFAULT};
+use crate::serve::{ServeOptions, Setup};
 
-/// A node among others.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Cluster {
-    /// Where it listens for them.
-    pub(super) rpc: SocketAddr,
-    /// Where they are found.
-    pub(super) peers: Vec<PeerAddress>,
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Cluster")]
+pub(super) struct ClusterArguments {
+    /// Where other nodes connect [default: the address that --peers has for this node, else 127.0.0.1:33092, or any port where that is
+    /// taken or --native is not the default].
+    #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.rpc"))]
+    rpc: Option<String>,
+    /// With an empty data directory: join the cluster, or the single node, that listens for others there.
+    #[arg(long, value_name = "ADDR,…", value_parser = checked("node.join"))]
+    join: Option<String>,
+    /// The nodes that found a cluster together, and where they are found; give all of them the same list.
+    #[arg(long, value_name = "ID@ADDR,…", value_parser = checked("node.peers"))]
+    peers: Option<String>,
+    /// What fails together with this node, such as a rack or a zone: copies of a partition go to different ones.
+    #[arg(long, value_name = "NAME", value_parser = checked("node.rack"))]
+    rack: Option<String>,
+    /// As `cluster recover` does, for this node and this start only: go on without data directories that are lost for good.
+    #[arg(long)]
+    accept_loss: bool,
 }
 
-/// The others of node `node`, if there are any.
+impl ClusterArguments {
+    /// What may have been given, by name of the setting.
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
+        [
+            ("listen.rpc", &self.rpc),
+            ("node.join", &self.join),
+            ("node.peers", &self.peers),
+            ("node.rack", &self.rack),
+        ]
+    }
+
+    /// A broker with these options, and what it has to do with other nodes.
+    pub(super) fn setup(&self, options: ServeOptions, values: &Values) -> Result<Setup, Failure> {
+        let cluster = of(values, options.node)?;
+        let takes_any_id = !values.is_set("node.id") && values.text("node.peers").is_none();
+        let setup = Setup::new(options)
+            .with_rack(values.text("node.rack").map(str::to_owned))
+            .with_any_id(takes_any_id);
+        let Some(Cluster { rpc, or_any_port, host, peers, join }) = cluster else {
+            if self.accept_loss {
+                return Err(Failure::usage("--accept-loss: this node listens for no others")
+                    .hint("leave that flag out"));
+            }
+            return Ok(setup);
+        };
+        let advertised = values.get("listen.advertise", parse_advertised)?.map(|(host, _)| host);
+        let setup =
+            setup.with_peers(rpc, peers).with_any_rpc_port(or_any_port).with_rpc_host(host).with_join(join);
+        let setup = setup.with_catch_up_rate(values.get("cluster.catch_up_rate", parse_size)?);
+        Ok(setup.with_native_host(advertised).with_loss_accepted(self.accept_loss))
+    }
+}
+
+/// A node that listens for others.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Cluster {
+    /// Where it does.
+    pub(super) rpc: SocketAddr,
+    /// Nobody has said where.
+    pub(super) or_any_port: bool,
+    /// At which they find it, if it is told.
+    host: Option<String>,
+    /// Those with which it founds a cluster.
+    pub(super) peers: Vec<PeerAddress>,
+    /// Those that it asks to let it join.
+    join: Vec<(String, u16)>,
+}
+
+impl Cluster {
+    /// Whether it is told of any.
+    fn has_others(&self) -> bool {
+        !self.peers.is_empty() || !self.join.is_empty()
+    }
+
+    /// Whether all of them are on this host, as far as their addresses tell.
+    fn is_on_one_host(&self) -> bool {
+        self.hosts().all(is_here)
+    }
+
+    fn hosts(&self) -> impl Iterator<Item = &str> {
+        self.peers
+            .iter()
+            .map(|peer| peer.host.as_str())
+            .chain(self.join.iter().map(|(host, _)| host.as_str()))
+    }
+}
+
+/// What node `node` has to do with others; none where it listens for none.
 ///
 /// # Errors
 /// When a setting is not what it should be.
 pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failure> {
     let (own, peers): (Vec<_>, Vec<_>) =
         values.get("node.peers", parse_peers)?.into_iter().partition(|peer| peer.node == node);
-    if peers.is_empty() {
+    let (own, join) = (own.into_iter().next(), values.get("node.join", parse_join)?);
+    if (own.is_some() || !peers.is_empty()) && !join.is_empty() {
+        let words =
+            format!("{} and {} do not go together", values.spoken("node.join"), values.spoken("node.peers"));
+        return Err(
+            Failure::usage(words).hint("a node founds a cluster with its peers, or joins one that is there")
+        );
+    }
+    let has_others = !peers.is_empty() || !join.is_empty();
+    let given =
+        values.text("listen.rpc").map(|_| values.get("listen.rpc", parse_address_or_off)).transpose()?;
+    if has_others {
+        tls::check_nodes(values)?;
+    } else if why_deaf(values)?.is_some() {
         return Ok(None);
     }
-    tls::check_nodes(values)?;
-    let rpc = match values.text("listen.rpc") {
-        Some(_) => values.get("listen.rpc", parse_address)?,
-        None => own.first().map_or(loopback(RPC_PORT_DEFAULT), |own| {
-            own.to_string().parse().unwrap_or_else(|_| loopback(own.port))
-        }),
+    let rpc = match (given, &own) {
+        (Some(None), _) if has_others => {
+            let words = format!("{} off: other nodes have to reach this one", values.spoken("listen.rpc"));
+            return Err(Failure::usage(words).hint("give an address, or leave it out"));
+        }
+        (Some(None), _) => return Ok(None),
+        (Some(Some(rpc)), _) => rpc,
+        (None, Some(own)) => own.to_string().parse().unwrap_or_else(|_| loopback(own.port)),
+        // Brokers of tests and second ones on a host leave the usual port to the first.
+        (None, None)
+            if peers.is_empty()
+                && values.get("listen.native", parse_address)?.port() != NATIVE_DEFAULT.port() =>
+        {
+            loopback(0)
+        }
+        (None, None) => loopback(RPC_PORT_DEFAULT),
     };
-    Ok(Some(Cluster { rpc, peers }))
+    let or_any_port = given.is_none() && peers.is_empty();
+    Ok(Some(Cluster { rpc, or_any_port, host: own.map(|own| own.host), peers, join }))
+}
+
+/// Why a node that is told of no others does not listen for any: whoever joined it would get what clients have to log in for.
+fn why_deaf(values: &Values) -> Result<Option<&'static str>, Failure> {
+    let (tls, demand) = (tls::of(values)?, values.get("listen.auth", parse_demand)?);
+    let knows_nodes = tls.as_ref().is_some_and(|tls| tls.node_authorities.is_some());
+    Ok(match demand {
+        Demand::Required if !Guarded::of(values)?.nodes => Some(
+            "with --auth required, nodes have to prove who they are; use --tls required and --tls-node-ca",
+        ),
+        _ if tls.is_some_and(|tls| tls.is_required) && !knows_nodes => {
+            Some("with --tls required, nodes need certificates; name their authority with --tls-node-ca")
+        }
+        Demand::Optional if !knows_nodes && values.text("listen.rpc").is_none() => {
+            Some("nobody has asked for it")
+        }
+        _ => None,
+    })
 }
 
 /// The host at which Kafka clients of the whole cluster are sent to a node that listens for them at `kafka`. Every node names it
@@ -50,7 +177,7 @@ pub(super) fn kafka_host(
     node: NodeId,
     kafka: SocketAddr,
 ) -> Result<Option<String>, Failure> {
-    if of(values, node)?.is_none() {
+    if !of(values, node)?.is_some_and(|cluster| cluster.has_others()) {
         return Ok(None);
     }
     if !kafka.ip().is_unspecified() {
@@ -66,14 +193,13 @@ pub(super) fn kafka_host(
 /// # Errors
 /// As [`of`].
 pub(super) fn shares_host(values: &Values, node: NodeId) -> Result<bool, Failure> {
-    let (own, others): (Vec<_>, Vec<_>) =
-        values.get("node.peers", parse_peers)?.into_iter().partition(|peer| peer.node == node);
-    Ok(others.iter().any(|peer| is_here(peer) || own.iter().any(|own| own.host == peer.host)))
+    let Some(cluster) = of(values, node)? else { return Ok(false) };
+    Ok(cluster.hosts().any(|host| is_here(host) || cluster.host.as_deref() == Some(host)))
 }
 
-fn is_here(peer: &PeerAddress) -> bool {
-    let literal = peer.to_string().parse::<SocketAddr>();
-    peer.host == "localhost" || literal.is_ok_and(|literal| literal.ip().is_loopback())
+fn is_here(host: &str) -> bool {
+    let literal = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || literal.is_ok_and(|literal| literal.is_loopback())
 }
 
 const fn loopback(port: u16) -> SocketAddr {
@@ -82,26 +208,29 @@ const fn loopback(port: u16) -> SocketAddr {
 
 /// What is less than somebody may expect who gives these settings.
 pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Failure> {
-    let (rpc, peers) = (values.spoken("listen.rpc"), values.spoken("node.peers"));
+    let rpc = values.spoken("listen.rpc");
     let Some(cluster) = of(values, node)? else {
-        let unused = values.text("listen.rpc").map(|address| {
-            format!("{rpc} {address}: nothing listens there, because {peers} names no other node")
-        });
-        return Ok(unused.into_iter().collect());
+        let unused = values.text("listen.rpc").filter(|address| *address != "off").zip(why_deaf(values)?);
+        return Ok(unused
+            .map(|(address, why)| format!("{rpc} {address}: nothing listens there: {why}"))
+            .into_iter()
+            .collect());
     };
     let address = cluster.rpc;
     let mut warnings = Vec::new();
     if !address.ip().is_loopback() {
         if !Guarded::of(values)?.nodes {
-            warnings.push(format!("{rpc} {address}: whoever reaches that address may pass for another node"));
+            warnings.push(format!(
+                "{rpc} {address}: whoever reaches that address may join, or pass for another node"
+            ));
         }
-    } else if !cluster.peers.iter().all(is_here) {
+    } else if !cluster.is_on_one_host() {
         let wide = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), address.port());
         warnings.push(format!("{rpc} {address}: nodes on other hosts do not reach it; use --rpc {wide}"));
     }
     let kafka = values.get("listen.kafka", parse_address_or_off)?.filter(|kafka| kafka.ip().is_loopback());
     // The address that clients are told may be that of a proxy, which they would pass by if this port were open.
-    let is_out_of_reach = values.text("listen.advertise").is_none() && !cluster.peers.iter().all(is_here);
+    let is_out_of_reach = values.text("listen.advertise").is_none() && !cluster.is_on_one_host();
     if let Some(kafka) = kafka.filter(|_| is_out_of_reach) {
         let (spoken, wide) =
             (values.spoken("listen.kafka"), SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), kafka.port()));
@@ -129,8 +258,9 @@ mod tests {
 
     #[test]
     fn a_node_listens_where_it_is_told_or_where_the_others_look_for_it() {
-        assert_eq!(rpc("", ""), None);
-        assert_eq!(rpc("", "1@127.0.0.1:5"), None, "it is alone");
+        assert_eq!(rpc("", "").as_deref(), Some("127.0.0.1:33092"), "others may want to join");
+        assert_eq!(rpc("off", ""), None);
+        assert_eq!(rpc("", "1@127.0.0.1:5").as_deref(), Some("127.0.0.1:5"));
         assert_eq!(rpc("", "2@broker-2").as_deref(), Some("127.0.0.1:33092"));
         assert_eq!(rpc("", "1@10.0.0.1:5,2@10.0.0.2:5").as_deref(), Some("10.0.0.1:5"));
         assert_eq!(rpc("", "1@broker-1:5,2@broker-2:5").as_deref(), Some("127.0.0.1:5"));
@@ -153,12 +283,11 @@ mod tests {
     fn who_listens_where_nobody_or_everybody_comes_is_warned() {
         let told = |rpc: &str, peers: &str| warnings(&values(rpc, peers), NodeId(1)).unwrap();
         assert_eq!(told("", ""), Vec::<String>::new());
-        let unused = told("127.0.0.1:5", "");
-        assert_eq!(unused, ["--rpc 127.0.0.1:5: nothing listens there, because --peers names no other node"]);
+        assert_eq!(told("127.0.0.1:5", ""), Vec::<String>::new());
         assert_eq!(told("", "2@127.0.0.1:5,3@localhost:6,4@[::1]:7").len(), 0);
         assert!(told("", "2@broker-2")[0].ends_with("use --rpc 0.0.0.0:33092"));
         assert!(told("", "2@broker-2")[1].ends_with("use --kafka 0.0.0.0:9092"));
-        assert!(told("0.0.0.0:5", "2@broker-2")[0].contains("may pass for another node"));
+        assert!(told("0.0.0.0:5", "2@broker-2")[0].contains("may join, or pass for another node"));
     }
 
     #[test]

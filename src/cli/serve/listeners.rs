@@ -34,7 +34,7 @@ pub(super) fn check(
     {
         listeners.extend(values.get(name, parse_address_or_off)?.map(|address| (name, address)));
     }
-    if let Some(Cluster { rpc, .. }) = cluster::of(values, node)? {
+    if let Some(Cluster { rpc, or_any_port: false, .. }) = cluster::of(values, node)? {
         let name = if values.text("listen.rpc").is_some() { "listen.rpc" } else { "node.peers" };
         listeners.push((name, rpc));
         if rpc.port() == RPC_PORT_DEFAULT {

@@ -9,8 +9,9 @@ use crate::cli::clock::now;
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
 use crate::cli::config::keys::{find, parse_demand, parse_path, parse_tls};
+use crate::cli::config::peers::parse_node;
 use crate::cli::failure::{EXIT_FAILED, Failure};
-use crate::tls::{Tls, TlsSettings};
+use crate::tls::{Tls, TlsSettings, certified_node};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "TLS")]
@@ -114,6 +115,16 @@ pub(super) fn password_warning(values: &Values) -> Result<Option<String>, Failur
     Ok(http.map(|http| {
         format!("{spoken} {http}: passwords that come there without TLS can be read on the way; --tls required takes none")
     }))
+}
+
+/// The id of the node: unless it is set, that in its certificate. One that founds a cluster has to be told.
+///
+/// # Errors
+/// When a setting is not what it should be.
+pub(super) fn node(values: &Values) -> Result<NodeId, Failure> {
+    let is_open = !values.is_set("node.id") && values.text("node.peers").is_none();
+    let certified = of(values)?.filter(|_| is_open).and_then(|settings| certified_node(&settings, now()));
+    certified.map_or_else(|| values.get("node.id", parse_node), Ok)
 }
 
 /// Whether the files can be used on this host, at this time.

@@ -53,6 +53,12 @@ const NUMBERS: &[(&str, &str, &str)] = &[
         "partitions_catching_up",
         "Partitions led by other nodes of which this one lacks records.",
     ),
+    ("partitions_moving", "partitions_moving", "Partitions led here that are on their way to other nodes."),
+    (
+        "moved_bytes_total",
+        "moved_bytes_total",
+        "Bytes of batches sent to copies that were filled for a move.",
+    ),
     (
         "metadata_level",
         "metadata_level",

@@ -218,7 +218,7 @@ fn offsets_are_not_forgotten_by_a_node_that_hears_nobody_who_knows_their_topic()
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         begin(ShardHost { cluster: Some(cluster), ..host }, &offset())
     });
-    let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+    let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
     let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
     let pass_minutes = |node: &mut testing::TestNode| {
         for _ in 0..4 {

@@ -17,13 +17,14 @@ use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };
 use ringmain_wire::kafka::{
-    Records, Request, Response, alter_client_quotas, alter_configs, consumer_group_describe,
-    consumer_group_heartbeat, create_partitions, delete_groups, delete_records, delete_topics, describe_acls,
-    describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
-    describe_producers, describe_quorum, describe_topic_partitions, describe_user_scram_credentials,
-    elect_leaders, fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id,
-    join_group, leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
-    offset_delete, offset_fetch, offset_for_leader_epoch, produce, sync_group,
+    Records, Request, Response, alter_client_quotas, alter_configs, alter_partition_reassignments,
+    consumer_group_describe, consumer_group_heartbeat, create_partitions, delete_groups, delete_records,
+    delete_topics, describe_acls, describe_client_quotas, describe_cluster, describe_configs,
+    describe_groups, describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_user_scram_credentials, elect_leaders, fetch, find_coordinator, heartbeat,
+    incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
+    list_offsets, list_partition_reassignments, offset_delete, offset_fetch, offset_for_leader_epoch,
+    produce, sync_group,
 };
 
 /// What Kafka 4.3.1 says with its `StandardAuthorizer`.
@@ -444,6 +445,9 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     let list = list_partition_reassignments::ListPartitionReassignmentsRequest::default();
     type Moving<'a> = list_partition_reassignments::ListPartitionReassignmentsResponse<'a>;
     tell!("ListPartitionReassignments", 0, list, Moving<'_>);
+    let moves = alter_partition_reassignments::AlterPartitionReassignmentsRequest::default();
+    type Moved<'a> = alter_partition_reassignments::AlterPartitionReassignmentsResponse<'a>;
+    tell!("AlterPartitionReassignments", 0, moves, Moved<'_>);
     let quotas = describe_client_quotas::DescribeClientQuotasRequest::default();
     tell!("DescribeClientQuotas", 1, quotas, describe_client_quotas::DescribeClientQuotasResponse<'_>);
     let entity = vec![alter_client_quotas::EntityData { entity_type: "user", entity_name: Some("nobody") }];

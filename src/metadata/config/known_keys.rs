@@ -171,9 +171,9 @@ pub(super) const WITHOUT_EFFECT: &[WithoutEffect] = &[
     WithoutEffect { key: "compression.lz4.level", check: |value| int(value, 1, 17) },
     WithoutEffect { key: "compression.zstd.level", check: |value| int(value, -131_072, 22) },
     WithoutEffect { key: "file.delete.delay.ms", check: |value| long(value, 0) },
-    WithoutEffect { key: "follower.replication.throttled.replicas", check: no_replicas },
+    WithoutEffect { key: "follower.replication.throttled.replicas", check: replicas },
     WithoutEffect { key: "index.interval.bytes", check: |value| int(value, 0, i32::MAX) },
-    WithoutEffect { key: "leader.replication.throttled.replicas", check: no_replicas },
+    WithoutEffect { key: "leader.replication.throttled.replicas", check: replicas },
     WithoutEffect { key: "local.retention.bytes", check: |value| long(value, -2) },
     WithoutEffect { key: "local.retention.ms", check: |value| long(value, -2) },
     WithoutEffect { key: "preallocate", check: boolean },
@@ -225,8 +225,17 @@ fn only_false(value: &str) -> Result<(), Refused> {
 }
 
 /// Nobody limits the rate of any replica.
-fn no_replicas(value: &str) -> Result<(), Refused> {
-    if value.is_empty() { Ok(()) } else { Err(Refused::NotInThisVersion { instead: "" }) }
+/// Kafka's tools name the copies that a throttle is for. Here it is for all that are being filled for a move.
+fn replicas(value: &str) -> Result<(), Refused> {
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    let is_replica = |replica: &str| {
+        replica.is_empty()
+            || replica.split_once(':').is_some_and(|(index, node)| is_number(index) && is_number(node))
+    };
+    if value.trim() == "*" || value.split(',').map(str::trim).all(is_replica) {
+        return Ok(());
+    }
+    Err(Refused::Expected("* or a list of PARTITION:NODE".to_owned()))
 }
 
 fn number_or_no_limit(value: &str) -> Result<Option<u64>, Refused> {

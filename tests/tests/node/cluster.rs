@@ -109,7 +109,7 @@ impl Cluster {
 }
 
 /// Asks until the answer is as it should be.
-fn wait<T: std::fmt::Debug>(mut ask: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
+pub(super) fn wait<T: std::fmt::Debug>(mut ask: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
     let began = now();
     loop {
         let answer = ask();
@@ -309,7 +309,7 @@ fn what_is_committed_is_found_and_read_where_nobody_leads() {
 }
 
 /// Where each partition begins and ends.
-fn ends(client: &Client) -> Vec<(String, PartitionIndex, i64, i64)> {
+pub(super) fn ends(client: &Client) -> Vec<(String, PartitionIndex, i64, i64)> {
     let mut ends = Vec::new();
     for topic in client.metadata(None).unwrap() {
         for index in topic.partitions.iter().map(|partition| partition.index) {

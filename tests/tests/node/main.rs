@@ -7,6 +7,7 @@ mod cluster;
 mod encryption;
 mod generator;
 mod groups;
+mod growth;
 mod http_logins;
 mod members;
 mod openapi;

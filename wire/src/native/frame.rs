@@ -132,6 +132,14 @@ pub enum Api {
     AlterQuota = 38,
     /// Lists quotas.
     ListQuotas = 39,
+    /// Tells where partitions are, and what moves.
+    Layout = 40,
+    /// Moves partitions.
+    Reassign = 41,
+    /// Takes a node out of the cluster.
+    Decommission = 42,
+    /// Goes on without disks that are lost, or tells what that would cost.
+    Recover = 43,
 }
 
 impl Api {
@@ -177,6 +185,10 @@ impl Api {
         Self::TopicSizes,
         Self::AlterQuota,
         Self::ListQuotas,
+        Self::Layout,
+        Self::Reassign,
+        Self::Decommission,
+        Self::Recover,
     ];
 
     /// The wire form.
@@ -232,6 +244,10 @@ impl Api {
             Self::TopicSizes => "topic_sizes",
             Self::AlterQuota => "alter_quota",
             Self::ListQuotas => "list_quotas",
+            Self::Layout => "layout",
+            Self::Reassign => "reassign",
+            Self::Decommission => "decommission",
+            Self::Recover => "recover",
         }
     }
 }

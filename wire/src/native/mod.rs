@@ -10,6 +10,7 @@ pub mod errors;
 pub mod frame;
 pub mod groups;
 pub mod latency;
+pub mod layout;
 pub mod leaders;
 pub mod messages;
 pub mod permissions;

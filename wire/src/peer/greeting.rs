@@ -75,6 +75,10 @@ pub enum Reason {
     Outdated = 6,
     /// Its connection does not prove that it is the node which it says.
     Unproven = 7,
+    /// The node has been decommissioned.
+    Dismissed = 8,
+    /// It cannot be let in now, and may ask again.
+    NotYet = 9,
 }
 
 impl Reason {
@@ -87,6 +91,8 @@ impl Reason {
         Self::Stranger,
         Self::Outdated,
         Self::Unproven,
+        Self::Dismissed,
+        Self::NotYet,
     ];
 
     /// The wire form.

@@ -28,6 +28,7 @@ mod clients;
 mod copies;
 mod founding;
 mod greeting;
+mod growth;
 mod inquiry;
 mod progress;
 mod requests;
@@ -40,6 +41,7 @@ pub use self::clients::{Leads, Listens, RunsOn, ShardPorts};
 pub use self::copies::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition};
 pub use self::founding::Standing;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
+pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
 pub use self::inquiry::{AskReplicas, Clock, Replicas};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
@@ -50,7 +52,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 7;
+pub const VERSION: u16 = 8;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -68,6 +70,8 @@ pub const KAFKA_TLS_VERSION: u16 = 6;
 pub const USERS_VERSION: u16 = 6;
 /// The first that has quotas.
 pub const QUOTAS_VERSION: u16 = 7;
+/// The first in which nodes join and leave, and partitions move.
+pub const LAYOUT_VERSION: u16 = 8;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -155,6 +159,20 @@ pub enum Kind {
     DecideAcls = KINDS_FROM + 30,
     /// What is to become of quotas, for the controller to decide on: [`DecideQuota`]. Answered like [`Decide`](Self::Decide).
     DecideQuota = KINDS_FROM + 31,
+    /// In place of [`Hello`](Self::Hello), from a node that wants to be a member: [`Application`].
+    Apply = KINDS_FROM + 32,
+    /// Its answer, unless that is a [`Refusal`](Self::Refusal): [`Admission`].
+    Admitted = KINDS_FROM + 33,
+    /// Where the sender is: [`Site`].
+    Site = KINDS_FROM + 34,
+    /// A change of nodes or places, for the controller to decide on: [`DecideLayout`]. Answered like [`Decide`](Self::Decide).
+    DecideLayout = KINDS_FROM + 35,
+    /// How moves stand that the sender leads: [`Moves`].
+    Moves = KINDS_FROM + 36,
+    /// The receiver is to let others lead: [`GiveWay`].
+    GiveWay = KINDS_FROM + 37,
+    /// People accept that disks are lost for good; its body is `()`.
+    AcceptLoss = KINDS_FROM + 38,
 }
 
 impl Kind {
@@ -192,6 +210,13 @@ impl Kind {
         Self::DecideUser,
         Self::DecideAcls,
         Self::DecideQuota,
+        Self::Apply,
+        Self::Admitted,
+        Self::Site,
+        Self::DecideLayout,
+        Self::Moves,
+        Self::GiveWay,
+        Self::AcceptLoss,
     ];
 
     /// The wire form.
@@ -206,7 +231,7 @@ impl Kind {
 
     /// Whether it belongs to the beginning of a connection, and to nothing else.
     pub const fn is_greeting(self) -> bool {
-        matches!(self, Self::Hello | Self::Welcome | Self::Refusal)
+        matches!(self, Self::Hello | Self::Welcome | Self::Refusal | Self::Apply | Self::Admitted)
     }
 
     /// Whether it answers what its receiver has asked.
@@ -230,6 +255,13 @@ impl Kind {
             Self::ListensTls => KAFKA_TLS_VERSION,
             Self::DecideUser | Self::DecideAcls => USERS_VERSION,
             Self::DecideQuota => QUOTAS_VERSION,
+            Self::Apply
+            | Self::Admitted
+            | Self::Site
+            | Self::DecideLayout
+            | Self::Moves
+            | Self::GiveWay
+            | Self::AcceptLoss => LAYOUT_VERSION,
             _ => 1,
         }
     }

@@ -276,6 +276,10 @@ fn sound_answer(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
         | Api::ListAcls
         | Api::AlterQuota
         | Api::ListQuotas
+        | Api::Layout
+        | Api::Reassign
+        | Api::Decommission
+        | Api::Recover
         | Api::Vouch
         | Api::CheckPassword
         | Api::TopicSizes

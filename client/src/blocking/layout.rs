@@ -1,0 +1,40 @@
+//! Where partitions are, and what changes that, for programs without a runtime.
+
+use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, ReassignRequest, RecoverResponse};
+
+use super::Client;
+use crate::ClientError;
+
+impl Client {
+    /// See [`driver::Client::layout`](crate::Client::layout).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn layout(&self, with_topics: bool) -> Result<LayoutResponse, ClientError> {
+        self.carrier.wait(self.client.layout(with_topics))
+    }
+
+    /// See [`driver::Client::reassign`](crate::Client::reassign).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn reassign(&self, request: ReassignRequest) -> Result<(), ClientError> {
+        self.carrier.wait(self.client.reassign(request))
+    }
+
+    /// See [`driver::Client::decommission`](crate::Client::decommission).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn decommission(&self, request: DecommissionRequest) -> Result<(), ClientError> {
+        self.carrier.wait(self.client.decommission(request))
+    }
+
+    /// See [`driver::Client::recover`](crate::Client::recover).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn recover(&self, cluster_id: Option<[u8; 16]>) -> Result<RecoverResponse, ClientError> {
+        self.carrier.wait(self.client.recover(cluster_id))
+    }
+}

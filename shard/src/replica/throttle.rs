@@ -1,0 +1,115 @@
+//! A ceiling for what a shard sends to copies that are filled for a move, old records and new ones alike. Copies that vote are never held
+//! back by it: producers may wait for those.
+
+use core::time::Duration;
+
+use crate::time::Mono;
+
+use super::Replicas;
+use super::message::{Body, Entry};
+
+/// What was not used for so long can still be: leaders look at copies that wait only so often.
+const SAVED_AT_MOST: Duration = Duration::from_millis(200);
+
+/// Of one shard.
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    /// In bytes a second; none where there is no ceiling.
+    rate: Option<u64>,
+    /// What was sent is paid for then.
+    free_at: Mono,
+    /// Bytes that were sent since the start.
+    sent: u64,
+}
+
+impl Throttle {
+    /// Whether more may be sent.
+    pub(super) fn is_free(&self, now: Mono) -> bool {
+        self.rate.is_none() || now >= self.free_at
+    }
+
+    /// This is being sent.
+    pub(super) fn spend(&mut self, now: Mono, body: &Body) {
+        let Body::Append(append) = body else { return };
+        let bytes_of = |entry: &Entry| if let Entry::Batch(batch) = entry { batch.len() as u64 } else { 0 };
+        let bytes: u64 = append.entries.iter().map(bytes_of).sum();
+        self.sent += bytes;
+        if let Some(rate) = self.rate {
+            let from = self.free_at.max(Mono(0) + now.since(Mono(0) + SAVED_AT_MOST));
+            self.free_at = from + Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate);
+        }
+    }
+
+    fn set_rate(&mut self, now: Mono, rate: Option<u64>) {
+        let rate = rate.map(|rate| rate.max(1));
+        // What is still to be paid for is so at the new rate: a low one must not outlast itself.
+        self.free_at = match (self.rate, rate) {
+            (Some(before), Some(rate)) if self.free_at > now => {
+                let owed_ns = self.free_at.since(now).as_nanos() * u128::from(before) / u128::from(rate);
+                now + Duration::from_nanos(u64::try_from(owed_ns).unwrap_or(u64::MAX / 2))
+            }
+            (Some(_), Some(_)) => self.free_at,
+            _ => now,
+        };
+        self.rate = rate;
+    }
+}
+
+impl Replicas {
+    /// Copies that are filled for a move get no more than so many bytes a second from this shard, all together.
+    pub fn set_throttle(&mut self, now: Mono, bytes_per_second: Option<u64>) {
+        self.throttle.set_rate(now, bytes_per_second);
+    }
+
+    /// Bytes of batches that such copies were sent since the start.
+    pub fn moved_bytes(&self) -> u64 {
+        self.throttle.sent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ringmain_wire::ids::Offset;
+
+    use super::*;
+    use crate::replica::message::Append;
+    use crate::replica::position::Position;
+
+    fn append(bytes: usize) -> Body {
+        Body::Append(Append {
+            round: 0,
+            previous: Position::default(),
+            entries: vec![Entry::Batch(Bytes::from(vec![0; bytes]))],
+            high_watermark: Offset::ZERO,
+            log_start: Offset::ZERO,
+            forgotten_upto: Offset::ZERO,
+        })
+    }
+
+    #[test]
+    fn who_looks_ten_times_a_second_gets_the_rate_and_no_more() {
+        let begin = Mono(0) + Duration::from_secs(60);
+        let mut throttle = Throttle::default();
+        throttle.set_rate(begin, Some(100_000));
+        for look in 0..=100 {
+            let now = begin + Duration::from_millis(100) * look;
+            while throttle.is_free(now) {
+                throttle.spend(now, &append(3_000));
+            }
+        }
+        assert!((1_000_000..=1_003_000).contains(&throttle.sent), "{} bytes in 10 s", throttle.sent);
+    }
+
+    #[test]
+    fn a_rate_that_is_raised_counts_at_once() {
+        let now = Mono(0) + Duration::from_secs(60);
+        let mut throttle = Throttle::default();
+        throttle.set_rate(now, Some(1));
+        throttle.spend(now, &append(1_000_000));
+        assert!(!throttle.is_free(now + Duration::from_secs(3_600)));
+        throttle.set_rate(now, Some(1_000_000));
+        assert!(!throttle.is_free(now + Duration::from_millis(900)));
+        assert!(throttle.is_free(now + Duration::from_secs(1)));
+    }
+}

@@ -1,0 +1,59 @@
+//! Defaults can be read, the manual has every setting, and values are read as people write them.
+
+use super::*;
+
+#[test]
+fn every_default_can_be_read_and_names_are_in_order() {
+    for key in KEYS {
+        assert_eq!((key.check)(key.default), Ok(()), "{}", key.name);
+        assert!(key.name.split('.').count() == 2 && key.flag.starts_with("--"), "{}", key.name);
+    }
+    let sections = |name: &'static str| KEYS.iter().position(|key| key.name.starts_with(name));
+    assert!(sections("node.") < sections("listen.") && sections("listen.") < sections("storage."));
+}
+
+#[test]
+fn the_documentation_has_a_row_for_every_setting() {
+    let page = include_str!("../../../../docs/configuration.md");
+    for Key { name, flag, default, .. } in KEYS {
+        let row = page.lines().find(|line| line.starts_with(&format!("| `{name}` | `{flag}` |")));
+        let default = if default.is_empty() { "none".to_owned() } else { format!("`{default}`") };
+        let is_told = row.is_some_and(|row| row.contains(&format!("| {default} |")));
+        assert!(is_told, "docs/configuration.md has no row for {name} with {flag} and {default}: {row:?}");
+    }
+}
+
+#[test]
+fn variables_have_two_underscores_between_section_and_name() {
+    assert_eq!(find("storage.log_size").unwrap().variable(), "RINGMAIN_STORAGE__LOG_SIZE");
+}
+
+#[test]
+fn a_typo_is_answered_with_what_may_be_meant() {
+    let names = || KEYS.iter().map(|key| key.name.to_owned());
+    assert_eq!(nearest("storage.logsize", names()).as_deref(), Some("storage.log_size"));
+    assert_eq!(nearest("weather", names()), None);
+}
+
+#[test]
+fn spin_is_off_or_microseconds() {
+    assert_eq!(parse_spin("off"), Ok(Duration::ZERO));
+    assert_eq!(parse_spin("250"), Ok(Duration::from_micros(250)));
+    assert!(parse_spin("-1").is_err() && parse_spin("on").is_err() && parse_spin("1000001").is_err());
+}
+
+#[test]
+fn a_path_that_is_no_text_is_refused() {
+    assert_eq!(parse_path("/srv/gr\u{fc}n"), Ok(PathBuf::from("/srv/gr\u{fc}n")));
+    assert!(parse_path("").is_err() && parse_path("/srv/gr\u{fffd}n").is_err());
+}
+
+#[test]
+fn numbers_are_whole_and_fit() {
+    assert!((find("node.id").unwrap().check)("4294967295").is_err(), "it stands for no node");
+    assert_eq!(parse_number::<u16>("65535"), Ok(u16::MAX));
+    assert!(parse_number::<u16>("65536").is_err() && parse_number::<u32>("1.5").is_err());
+    assert_eq!(parse_auto("auto", parse_shards), Ok(None));
+    assert_eq!(parse_auto("2", parse_shards), Ok(Some(2)));
+    assert!(parse_shards("0").is_err() && parse_shards("1025").is_err());
+}

@@ -1,0 +1,191 @@
+//! Nodes come and go. One that wants to be a member asks any other before it starts to serve; one that is alone founds a cluster for that.
+//! One that has been decommissioned serves nothing any more.
+
+use core::net::IpAddr;
+
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::peer::{Admission, Reason, Site};
+use tracing::{info, warn};
+
+use super::GrowthPost;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::host::requests::Waiting;
+use crate::metadata::controller::{Command, Controller, Decision};
+use crate::metadata::layout::LayoutChange;
+use crate::metadata::layout::deciding::check_site;
+use crate::peer::{Applicant, copy_of};
+
+/// What people are told.
+const DISMISSED: &str =
+    "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
+
+/// Somebody who waits until the controller has decided.
+#[derive(Debug)]
+pub(crate) struct Admitting {
+    connection: ConnectionId,
+    disk: u64,
+}
+
+/// What becomes of an application.
+enum Verdict {
+    /// It is that member, with the same disk or another one.
+    Member(NodeId),
+    /// The controller has to decide.
+    New,
+}
+
+type Refused = (Reason, String);
+
+impl ShardHost {
+    /// On shard 0: answers who has asked to be a member, or asks the controller.
+    pub(super) fn poll_applicants(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        while let Some(applicant) = self.links.as_mut().and_then(|links| links.poll_applicant()) {
+            let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
+            // Nodes on other hosts would look for it on their own.
+            let is_loopback = self
+                .growth
+                .site
+                .host
+                .trim_matches(['[', ']'])
+                .parse()
+                .is_ok_and(|host: IpAddr| host.is_loopback());
+            if self.growth.site.host.is_empty() || is_loopback {
+                self.growth.site.host.clone_from(&applicant.reached_at);
+            }
+            match self.judge_applicant(now.mono, &applicant) {
+                Ok(Verdict::Member(node)) => self.admit_node(connection, node, effects),
+                Ok(Verdict::New) => {
+                    let (node, site) = (applicant.application.node, applicant.application.site);
+                    let number = self.requests.insert(Waiting::Admission(Admitting { connection, disk }));
+                    let wish = LayoutChange::Admit { node, disk, site, at: now.wall };
+                    self.send_command(number, Command::Layout(wish), effects);
+                }
+                Err(refused) => self.turn_applicant_down(connection, refused, effects),
+            }
+        }
+    }
+
+    fn judge_applicant(&mut self, now: Mono, applicant: &Applicant) -> Result<Verdict, Refused> {
+        let (wanted, site) = (applicant.application.node, &applicant.application.site);
+        check_site(site).map_err(|problem| (Reason::Stranger, problem))?;
+        let in_use = |node| {
+            let words = format!("node {node} is running already; leave --node-id out, or give another one");
+            Err((Reason::SameNode, words))
+        };
+        if wanted == Some(self.identity.node) {
+            return in_use(self.identity.node);
+        }
+        if self.growth.is_dismissed {
+            return Err((
+                Reason::Stranger,
+                "the node that was asked has been decommissioned; ask another one".to_owned(),
+            ));
+        }
+        if self.cluster.is_none()
+            && self.life.is_serving()
+            && self.controller.as_ref().is_some_and(Controller::is_idle)
+        {
+            self.post_growth_to_others(|| GrowthPost::Found);
+            self.wake_cluster(now);
+        }
+        if self.catalog.cluster().is_none() || !self.life.is_serving() {
+            let words =
+                self.founding_problem().unwrap_or_else(|| "the node that was asked is busy".to_owned());
+            return Err((Reason::NotYet, words));
+        }
+        let disk = copy_of(applicant.application.disk);
+        let members = self.catalog.members();
+        if let Some(member) = members.iter().find(|member| member.copy == disk) {
+            return Ok(Verdict::Member(member.node));
+        }
+        // Its disk was replaced. That needs no controller, which there may not be before it is back.
+        let Some(node) = wanted.filter(|node| self.catalog.is_member(*node)) else {
+            return Ok(Verdict::New);
+        };
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
+            // It may have been wiped a moment ago.
+            return in_use(node).map_err(|(_, words)| (Reason::NotYet, words));
+        }
+        Ok(Verdict::Member(node))
+    }
+
+    /// The controller has decided, and that is applied here.
+    pub(crate) fn handle_admission(
+        &mut self,
+        admitting: &Admitting,
+        decision: Decision,
+        effects: &mut Effects<Mail>,
+    ) {
+        let &Admitting { connection, disk } = admitting;
+        let member = self.catalog.members().iter().find(|member| member.copy == disk);
+        match (member, decision) {
+            (Some(member), _) => self.admit_node(connection, member.node, effects),
+            (None, Ok(_)) => {
+                let words = "the node that was asked has yet to hear what was decided".to_owned();
+                self.turn_applicant_down(connection, (Reason::NotYet, words), effects);
+            }
+            (None, Err(refusal)) => {
+                let reason = if refusal.reason.may_pass() { Reason::NotYet } else { Reason::Stranger };
+                self.turn_applicant_down(connection, (reason, refusal.message), effects);
+            }
+        }
+    }
+
+    fn admit_node(&mut self, connection: ConnectionId, node: NodeId, effects: &mut Effects<Mail>) {
+        let (cluster, Site { host, port, .. }) = (self.cluster_id(), self.growth.site.clone());
+        let Some(links) = &mut self.links else { return };
+        let others =
+            links.status().filter(|status| status.node != node && self.catalog.is_member(status.node));
+        let others = others.map(|status| (status.node, status.address.host, status.address.port));
+        let members = others.chain([(self.identity.node, host, port)]).collect();
+        links.admit(connection, &Admission { node, cluster, members }, effects);
+    }
+
+    fn turn_applicant_down(
+        &mut self,
+        connection: ConnectionId,
+        (reason, words): Refused,
+        effects: &mut Effects<Mail>,
+    ) {
+        if reason != Reason::NotYet {
+            info!("a node that asks to join is refused: {words}");
+        }
+        self.links.iter_mut().for_each(|links| links.turn_down(connection, reason, words.clone(), effects));
+    }
+
+    /// This shard of a node that was alone takes its part in a cluster.
+    pub(super) fn wake_cluster(&mut self, now: Mono) {
+        if let Some(cluster) = self.growth.dormant.take() {
+            self.cluster = Some(*cluster);
+            self.begin_in_cluster(now);
+        }
+    }
+
+    /// On shard 0: finds out that this node is no member any more, by the metadata or because others say so.
+    pub(super) fn look_for_dismissal(&mut self, effects: &mut Effects<Mail>) {
+        let Some(me) = self.cluster.as_ref().map(|cluster| cluster.me) else { return };
+        let is_former = self.catalog.layout().former().get(&me.node) == Some(&me.copy);
+        if !self.growth.is_dismissed
+            && (is_former || self.links.as_ref().is_some_and(|links| links.is_dismissed()))
+        {
+            warn!("{DISMISSED}");
+            self.post_growth_to_others(|| GrowthPost::Dismissed);
+            self.end_as_dismissed(effects);
+        }
+    }
+
+    pub(super) fn end_as_dismissed(&mut self, effects: &mut Effects<Mail>) {
+        self.growth.is_dismissed = true;
+        self.give_up_copies();
+        self.links.iter_mut().for_each(|links| links.close(effects));
+    }
+
+    /// What people are told of a node that has been decommissioned.
+    pub(in crate::cluster) fn dismissed_problem(&self) -> Option<String> {
+        self.growth.is_dismissed.then(|| DISMISSED.to_owned())
+    }
+}

@@ -1,0 +1,52 @@
+//! Which copy serves a reader in another rack than the leader's (KIP-392): only one that is in sync. The shard that leads a partition knows
+//! that, and tells the others, for any of them may be asked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+
+use super::GrowthPost;
+use crate::host::ShardHost;
+
+/// Copies of what this node leads that are not in sync, by the shard that does.
+#[derive(Debug, Default)]
+pub(super) struct Lagging(BTreeMap<ShardId, BTreeSet<(PartitionId, NodeId)>>);
+
+impl Lagging {
+    pub(super) fn note(&mut self, shard: ShardId, copies: BTreeSet<(PartitionId, NodeId)>) {
+        self.0.insert(shard, copies);
+    }
+}
+
+impl ShardHost {
+    pub(super) fn look_for_lagging(&mut self) {
+        let has_racks = self.catalog.layout().sites().any(|(_, site)| site.rack.is_some());
+        let Some(cluster) = self.cluster.as_ref().filter(|_| has_racks) else { return };
+        let (here, lagging): (_, BTreeSet<_>) =
+            (self.identity.shard, cluster.replicas.lagging(&self.store).collect());
+        if self.growth.lagging.0.get(&here) != Some(&lagging) {
+            self.post_growth_to_others(|| GrowthPost::Lagging(lagging.clone()));
+            self.growth.lagging.note(here, lagging);
+        }
+    }
+
+    /// The nodes in a rack whose copies of a partition that is led on this node are in sync, and stay where they are.
+    pub(crate) fn copies_in_rack<'a>(
+        &'a self,
+        id: PartitionId,
+        rack: &'a str,
+    ) -> impl Iterator<Item = NodeId> {
+        let lagging = self
+            .growth
+            .lagging
+            .0
+            .get(&self.owner(id))
+            .filter(|_| !self.catalog.layout().moving().contains(&id));
+        let is_in_sync = move |node: &NodeId| lagging.is_some_and(|lagging| !lagging.contains(&(id, *node)));
+        self.catalog
+            .copies(id)
+            .into_iter()
+            .filter(move |node| self.rack_of(*node) == Some(rack))
+            .filter(is_in_sync)
+    }
+}

@@ -1,0 +1,68 @@
+//! AlterReplicaLogDirs: a broker has one directory. Plans that `kafka-reassign-partitions` prints for going back name it.
+
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::{PartitionId, PartitionIndex};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::alter_replica_log_dirs::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse,
+};
+
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Who may not do that hears so of each partition.
+pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
+    Ok(host.respond(asked, &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed)))
+}
+
+impl ShardHost {
+    pub(super) fn kafka_alter_replica_log_dirs(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
+        let response = response(&request, |path, topic, index| {
+            let id = self
+                .catalog
+                .by_name(topic)
+                .map(|topic| PartitionId::new(topic.id, PartitionIndex(index.cast_unsigned())));
+            let is_here =
+                |id| self.catalog.topic_of(id).is_some() && self.catalog.has_copy(self.identity.node, id);
+            if path != self.kafka.data_dir {
+                KafkaError::LogDirNotFound
+            } else if id.is_some_and(is_here) {
+                KafkaError::None
+            } else {
+                // The tool asks again: the copy may be about to come.
+                KafkaError::ReplicaNotAvailable
+            }
+        });
+        Ok(self.respond(asked, &response))
+    }
+}
+
+fn response<'a>(
+    request: &AlterReplicaLogDirsRequest<'a>,
+    judge: impl Fn(&str, &str, i32) -> KafkaError,
+) -> AlterReplicaLogDirsResponse<'a> {
+    let topics = request
+        .dirs
+        .iter()
+        .flat_map(|directory| directory.topics.iter().map(|topic| (directory.path, topic)));
+    let results = topics.map(|(path, topic)| {
+        let result = |&partition_index: &i32| AlterReplicaLogDirPartitionResult {
+            partition_index,
+            error_code: judge(path, topic.name, partition_index),
+        };
+        AlterReplicaLogDirTopicResult {
+            topic_name: topic.name.into(),
+            partitions: topic.partitions.iter().map(result).collect(),
+        }
+    });
+    AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+}

@@ -1,0 +1,137 @@
+//! What the controller makes of settings of topics and groups.
+
+use std::collections::BTreeMap;
+
+use ringmain_shard::reason::Reason;
+use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::peer::ListChange;
+
+use super::{AlterTopic, Decided, Refusal, known, nodes};
+use crate::metadata::catalog::{Catalog, Change, Topic};
+use crate::metadata::config::{self, IN_SYNC_MIN};
+use crate::metadata::group_settings::find_stored;
+use crate::metadata::level::Level;
+
+/// Most bytes of a topic's settings. Each change writes down all of them.
+const CONFIGS_BYTES_MAX: usize = 256 * 1024;
+/// The same of all consumer groups together: some 15,000 settings. Each change writes down only what is new, but looks at all.
+const GROUP_CONFIGS_BYTES_MAX: usize = 1024 * 1024;
+
+pub(super) fn alter(
+    catalog: &Catalog,
+    request: &AlterTopic,
+    level: Level,
+) -> Result<(Decided, Option<Change>), Refusal> {
+    let topic = known(catalog, &request.name)?;
+    let configs = altered(catalog, topic, request)?;
+    if configs == topic.configs {
+        // The metadata log keeps every change for ever, and tools set the same again and again.
+        return Ok((Decided::Topic(topic.id), None));
+    }
+    let configs: Vec<_> = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
+    if request.is_of_groups() {
+        // Who only takes some away is never in the way.
+        if !request.set.is_empty() && bytes_of(&configs) > GROUP_CONFIGS_BYTES_MAX {
+            return Err(refuse_config(format!(
+                "all consumer groups together can have {GROUP_CONFIGS_BYTES_MAX} bytes of settings, their names included; delete those \
+                 of groups that are gone, with `kafka-configs --entity-type groups --entity-name GROUP --alter --delete-config KEY`"
+            )));
+        }
+    } else {
+        check_size(&configs)?;
+    }
+    Ok((Decided::Topic(topic.id), Some(request.change(topic, configs, level))))
+}
+
+/// Whether settings can be changed so.
+pub(crate) fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
+    match catalog.by_name(&request.name) {
+        Some(topic) => altered(catalog, topic, request).map(drop),
+        None => request.set.iter().try_for_each(|entry| check_config(&request.name, entry)),
+    }
+}
+
+/// What a topic has set once its settings are changed so.
+fn altered(
+    catalog: &Catalog,
+    topic: &Topic,
+    request: &AlterTopic,
+) -> Result<BTreeMap<String, String>, Refusal> {
+    // What another version has set may stay as it is.
+    let is_new = |entry: &&ConfigEntry| topic.configs.get(&entry.key) != Some(&entry.value);
+    request.set.iter().filter(is_new).try_for_each(|entry| {
+        check_config(&topic.name, entry)?;
+        check_copies(catalog, topic.replication_factor, entry)
+    })?;
+    check_unset(topic, request)?;
+    let mut configs = if request.replaces_all { BTreeMap::new() } else { topic.configs.clone() };
+    for key in &request.unset {
+        configs.remove(key);
+    }
+    configs.extend(request.set.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
+    for change in &request.lists {
+        let value = changed_list(topic.configs.get(&change.key).unwrap_or(&change.default), change);
+        let entry = ConfigEntry { key: change.key.clone(), value };
+        check_config(&topic.name, &entry)?;
+        configs.insert(entry.key, entry.value);
+    }
+    config::check_together(&configs).map_err(refuse_config)?;
+    Ok(configs)
+}
+
+/// A list with some values more or fewer than now.
+fn changed_list(now: &str, change: &ListChange) -> String {
+    let mut list: Vec<&str> = now.split(',').filter(|value| !value.is_empty()).collect();
+    if change.adds {
+        let missing: Vec<&str> = change.values.split(',').filter(|value| !list.contains(value)).collect();
+        list.extend(missing);
+    } else {
+        list.retain(|value| !change.values.split(',').any(|gone| gone == *value));
+    }
+    list.join(",")
+}
+
+pub(super) fn check_size(configs: &[ConfigEntry]) -> Result<(), Refusal> {
+    if bytes_of(configs) <= CONFIGS_BYTES_MAX {
+        return Ok(());
+    }
+    Err(refuse_config(format!("the settings of a topic have {CONFIGS_BYTES_MAX} bytes at most")))
+}
+
+fn bytes_of(configs: &[ConfigEntry]) -> usize {
+    configs.iter().map(|entry| entry.key.len() + entry.value.len()).sum()
+}
+
+pub(super) fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refusal> {
+    let of_group = find_stored(topic, &entry.key).map(|(setting, _)| setting.check(&entry.value));
+    of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
+}
+
+/// Whether a topic with so many copies may want as many in sync as this setting says. A node that is alone takes any number, as Kafka
+/// does: scripts create topics there with the settings that they have in production.
+pub(super) fn check_copies(catalog: &Catalog, copies: u16, entry: &ConfigEntry) -> Result<(), Refusal> {
+    let wanted = entry.value.parse::<u32>().ok().filter(|_| entry.key == IN_SYNC_MIN);
+    match wanted {
+        Some(wanted) if nodes(catalog) > 1 && wanted > u32::from(copies) => Err(refuse_config(format!(
+            "{IN_SYNC_MIN}={wanted} needs as many copies, and the topic has {copies}; use {copies} at most"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Keys to put back: settings, or what another version has set.
+fn check_unset(topic: &Topic, request: &AlterTopic) -> Result<(), Refusal> {
+    request.unset.iter().try_for_each(|key| {
+        if request.set.iter().any(|entry| entry.key == *key) {
+            return Err(refuse_config(format!("{key} cannot be set and unset at once; do one of them")));
+        }
+        if topic.configs.contains_key(key) || find_stored(&topic.name, key).is_some() {
+            return Ok(());
+        }
+        config::check_key(key).map_err(refuse_config)
+    })
+}
+
+pub(super) fn refuse_config(message: String) -> Refusal {
+    Refusal { reason: Reason::InvalidConfig, message }
+}

@@ -1,0 +1,206 @@
+//! What decided changes do to the layout. What no longer fits when its turn comes means nothing, on every node alike.
+
+use std::collections::BTreeSet;
+
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::native::layout::Recovery;
+
+use super::places::Rows;
+use super::spread::{self, Racked};
+use super::{LayoutChange, Move, Placed, Step, planning};
+use crate::metadata::catalog::Catalog;
+use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
+
+/// The copy that the node of `copy` has now.
+fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {
+    members.iter().copied().find(|member| member.node == copy.node).unwrap_or(copy)
+}
+
+impl Catalog {
+    /// Members that new copies may go to, with their racks.
+    pub(super) fn racked(&self) -> Vec<Racked<'_>> {
+        self.staying().map(|node| (node, self.layout.rack(node))).collect()
+    }
+
+    /// The partitions of a topic from `first` on come into being. Each votes with the disk that its node has now: one that is gone never
+    /// does, and two of those would leave no majority.
+    pub(in crate::metadata) fn place(&mut self, id: TopicId, first: u32) {
+        let Some(topic) = self.topics.get(&id).filter(|topic| first < topic.partitions) else { return };
+        let added = topic.partitions - first;
+        let width = match first {
+            0 => usize::from(topic.replication_factor),
+            _ => topic.places.target(PartitionIndex(0)).len(),
+        };
+        let rows = if self.has_layout() {
+            let nodes = self.racked();
+            // Rows are taken by index, which has come so far already.
+            let turn = self.layout.placed + u64::from(first) * (nodes.len().max(1) as u64 - 1);
+            let disks = |row: Vec<NodeId>| row.into_iter().filter_map(|node| self.disk_of(node)).collect();
+            Rows::of(spread::rows(&nodes, width, turn).into_iter().map(disks))
+        } else if first == 0 {
+            Rows::round(&self.members, width)
+        } else {
+            topic.places.as_first(|copy| current(&self.members, copy))
+        };
+        self.layout.placed += u64::from(added);
+        self.topics.entry(id).and_modify(|topic| topic.places.begin(first, rows));
+    }
+
+    /// These nodes have founded the cluster, or have other disks by now.
+    pub(in crate::metadata) fn set_members(&mut self, founder: NodeId, members: &[ReplicaId]) {
+        if self.has_layout() && !self.members.is_empty() {
+            // Others may have come or gone since this was put into the log.
+            self.members.iter_mut().for_each(|member| *member = current(members, *member));
+            return;
+        }
+        self.members = members.to_vec();
+        self.members.sort_unstable();
+        let founder: Vec<ReplicaId> = self.disk_of(founder).into_iter().collect();
+        for topic in self.topics.values_mut().filter(|topic| topic.places.is_empty()) {
+            topic.places.begin(0, Rows::round(&founder, 1));
+        }
+    }
+
+    /// A topic is gone.
+    pub(in crate::metadata) fn forget_moves(&mut self, topic: TopicId) {
+        let before = self.layout.moving.len();
+        self.layout.moving.retain(|id| id.topic != topic);
+        if self.layout.moving.len() < before {
+            self.lift_throttle();
+        }
+    }
+
+    /// Applies a change, and gives the partitions that it concerns.
+    pub(in crate::metadata) fn change_layout(&mut self, change: &LayoutChange) -> Vec<PartitionId> {
+        self.layout.edition += 1;
+        let voters: Vec<NodeId> = self.voters().map(|voter| voter.node).collect();
+        let mut concerned = Vec::new();
+        match change {
+            &LayoutChange::Admit { node: Some(node), disk, ref site, at } if !self.is_member(node) => {
+                self.members.push(ReplicaId { node, copy: disk });
+                self.members.sort_unstable();
+                self.layout.sites.insert(node, site.clone());
+                self.layout.joined.insert(node, at);
+                self.layout.former.remove(&node);
+            }
+            LayoutChange::Admit { .. } => {}
+            LayoutChange::Describe(sites) => {
+                let members: Vec<_> =
+                    sites.iter().filter(|(node, _)| self.is_member(*node)).cloned().collect();
+                self.layout.sites.extend(members);
+            }
+            &LayoutChange::Leave { node, is_leaving, throttle } => {
+                if !is_leaving {
+                    self.layout.leaving.remove(&node);
+                } else if self.is_member(node) {
+                    self.layout.leaving.insert(node);
+                }
+                self.set_throttle(throttle);
+            }
+            &LayoutChange::Forget(node) => self.forget_node(node),
+            LayoutChange::Move { moves, throttle, is_planned } => {
+                concerned = moves.iter().filter_map(|wanted| self.send(wanted, *is_planned)).collect();
+                self.set_throttle(*throttle);
+            }
+            LayoutChange::Advance { permitted, done } => concerned = self.advance(permitted, done),
+            LayoutChange::Rates { node, rates } => {
+                for &(rate, bytes) in rates {
+                    match bytes {
+                        Some(bytes) => self.layout.rates.insert((*node, rate), bytes),
+                        None => self.layout.rates.remove(&(*node, rate)),
+                    };
+                }
+            }
+            &LayoutChange::Recovered { node, at } => self.layout.recoveries.push(Recovery { node, at }),
+        }
+        self.layout.voters = spread::voters(&self.racked(), &voters);
+        self.count_copies(&concerned);
+        self.lift_throttle();
+        concerned
+    }
+
+    fn set_throttle(&mut self, throttle: Option<u64>) {
+        if let Some(bytes) = throttle {
+            self.layout.throttle = Some(bytes).filter(|&bytes| bytes > 0);
+        }
+    }
+
+    /// Whether partitions move, or the cluster is going to move some by itself.
+    pub(super) fn has_moves(&self) -> bool {
+        let grows = |topic| planning::grows(self, topic);
+        !self.layout.moving.is_empty() || !self.layout.leaving.is_empty() || self.topics().any(grows)
+    }
+
+    fn lift_throttle(&mut self) {
+        if self.layout.throttle.is_some() && !self.has_moves() {
+            self.layout.throttle = None;
+        }
+    }
+
+    fn forget_node(&mut self, node: NodeId) {
+        let Some(member) = self.disk_of(node).filter(|_| self.layout.leaving.contains(&node)) else { return };
+        self.members.retain(|other| *other != member);
+        self.layout.leaving.remove(&node);
+        self.layout.sites.remove(&node);
+        self.layout.joined.remove(&node);
+        self.layout.rates.retain(|(of, _), _| *of != Some(node));
+        self.layout.former.insert(node, member.copy);
+    }
+
+    fn send(&mut self, Move { partition: id, nodes }: &Move, is_planned: bool) -> Option<PartitionId> {
+        // Who takes a move back, or asks for another number of copies, has chosen that number.
+        let has_chosen =
+            !is_planned && nodes.as_ref().is_none_or(|nodes| nodes.len() != self.target(*id).len());
+        let nodes = nodes.clone().unwrap_or_else(|| self.settled(*id));
+        let is_possible = !nodes.is_empty() && nodes.iter().all(|node| self.is_member(*node));
+        let topic = self
+            .topics
+            .get_mut(&id.topic)
+            .filter(|topic| is_possible && id.index.get() < topic.partitions)?;
+        topic.wants_copies &= !has_chosen;
+        if topic.places.send(id.index, &nodes, self.layout.edition, |copy| current(&self.members, copy)) {
+            self.layout.moving.insert(*id);
+        } else {
+            self.layout.moving.remove(id);
+        }
+        Some(*id)
+    }
+
+    fn advance(&mut self, permitted: &[Step], done: &[Step]) -> Vec<PartitionId> {
+        let (edition, mut concerned) = (self.layout.edition, Vec::new());
+        for step in permitted {
+            if let Some(placed) = self.placed_mut(step.partition).filter(|placed| placed.lacks_permit(step)) {
+                placed.permit(step.epoch, edition);
+                concerned.push(step.partition);
+            }
+        }
+        for step in done {
+            if let Some(placed) = self.placed_mut(step.partition).filter(|placed| placed.ends_with(step)) {
+                placed.settle(edition);
+                self.layout.moving.remove(&step.partition);
+                concerned.push(step.partition);
+            }
+        }
+        concerned
+    }
+
+    fn placed_mut(&mut self, id: PartitionId) -> Option<&mut Placed> {
+        self.topics.get_mut(&id.topic)?.places.placed_mut(id.index)
+    }
+
+    /// The topics of these partitions have as many copies as their first partitions, as with Kafka.
+    fn count_copies(&mut self, concerned: &[PartitionId]) {
+        let topics: BTreeSet<TopicId> = concerned.iter().map(|id| id.topic).collect();
+        for id in topics {
+            let Some(topic) = self.topics.get_mut(&id) else { continue };
+            let copies = |index| topic.places.settled(PartitionIndex(index)).len();
+            let (first, last) = (copies(0), copies(topic.partitions - 1));
+            // They are given theirs in order: most of the time the last one tells.
+            let lacks = |count: usize| count < usize::from(REPLICATION_FACTOR_DEFAULT);
+            topic.wants_copies =
+                topic.wants_copies && (lacks(last) || (0..topic.partitions).map(copies).any(lacks));
+            topic.replication_factor = u16::try_from(first).unwrap_or(u16::MAX);
+        }
+    }
+}

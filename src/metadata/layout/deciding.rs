@@ -1,0 +1,257 @@
+//! What the controller makes of a wish to change the layout.
+
+use std::collections::BTreeSet;
+
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::{NodeId, PartitionId};
+
+use super::{LayoutChange, Move, Site, Step};
+use crate::metadata::catalog::{Catalog, Change};
+use crate::metadata::controller::{Decided, Refusal};
+use crate::plural::counted;
+
+/// Most members of a cluster: every shard talks to every shard of every other node.
+pub(crate) const NODES_MAX: usize = 64;
+/// Most partitions of one change.
+pub(crate) const MOVES_MAX: usize = 10_000;
+/// Longest name of a rack or a host, in bytes.
+pub(crate) const NAME_BYTES_MAX: usize = 255;
+/// Partitions that a message names one by one.
+const NAMED_MAX: usize = 10;
+
+/// Why a partition cannot be sent somewhere.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Unmovable {
+    /// There is no such partition.
+    Unknown,
+    /// No node is named.
+    Nowhere,
+    Twice(NodeId),
+    NoMember(NodeId),
+    Leaving(NodeId),
+    /// Its topic wants so many copies in sync.
+    TooFew(u32),
+}
+
+impl Unmovable {
+    /// For people.
+    pub(crate) fn words(&self) -> String {
+        match self {
+            Self::Unknown => "there is no such partition".to_owned(),
+            Self::Nowhere => "it needs one node at least".to_owned(),
+            Self::Twice(node) => format!("node {node} is named twice"),
+            Self::NoMember(node) => format!("the cluster has no node {node}; see `cluster info`"),
+            Self::Leaving(node) => format!("node {node} is being decommissioned, and takes nothing new"),
+            Self::TooFew(needed) => {
+                format!(
+                    "its topic has min.insync.replicas={needed}, and would take no records; lower that first"
+                )
+            }
+        }
+    }
+}
+
+/// Whether a partition can be sent to these nodes.
+pub(crate) fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), Unmovable> {
+    let topic = catalog.topic_of(id).ok_or(Unmovable::Unknown)?;
+    let (copies, mut named) = (topic.copies(id.index), BTreeSet::new());
+    for &node in nodes {
+        if !named.insert(node) {
+            return Err(Unmovable::Twice(node));
+        }
+        if !catalog.is_member(node) {
+            return Err(Unmovable::NoMember(node));
+        }
+        if catalog.layout.leaving.contains(&node) && !copies.contains(&node) {
+            return Err(Unmovable::Leaving(node));
+        }
+    }
+    if let Some(node) = kept_from_leaving(catalog, nodes) {
+        return Err(Unmovable::Leaving(node));
+    }
+    let needed = topic.min_insync_replicas();
+    match nodes.len() {
+        0 => Err(Unmovable::Nowhere),
+        count if count < needed as usize && count < topic.places.settled(id.index).len() => {
+            Err(Unmovable::TooFew(needed))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// One of these nodes that is being decommissioned, if a partition on all of them would have nowhere to go.
+fn kept_from_leaving(catalog: &Catalog, nodes: &[NodeId]) -> Option<NodeId> {
+    let leaving = nodes.iter().copied().find(|node| catalog.layout.leaving.contains(node));
+    leaving.filter(|_| nodes.len() > catalog.staying().count())
+}
+
+/// Whether a node may be there.
+pub(crate) fn check_site(site: &Site) -> Result<(), String> {
+    let is_host = |letter: char| letter.is_alphanumeric() || "-._:[]".contains(letter);
+    if site.host.len() > NAME_BYTES_MAX || !site.host.chars().all(is_host) || site.port == 0 {
+        return Err("no node can be found at its address".to_owned());
+    }
+    site.rack.as_deref().map_or(Ok(()), check_rack)
+}
+
+/// Whether a rack may have that name.
+pub(crate) fn check_rack(rack: &str) -> Result<(), String> {
+    if rack.is_empty() || rack.len() > NAME_BYTES_MAX || rack.chars().any(char::is_control) {
+        return Err(format!("the name of a rack has 1 to {NAME_BYTES_MAX} bytes, and no control characters"));
+    }
+    Ok(())
+}
+
+/// Some of these names, and how many more there are.
+pub(crate) fn some_of(names: &[impl AsRef<str>]) -> String {
+    listed(names.iter().map(|name| name.as_ref().to_owned()))
+}
+
+/// The same of partitions.
+pub(crate) fn named(catalog: &Catalog, ids: &[PartitionId]) -> String {
+    listed(ids.iter().map(|&id| catalog.name_of(id)))
+}
+
+fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
+    let more = names.len().saturating_sub(NAMED_MAX);
+    let some = names.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    if more == 0 { some } else { format!("{some} and {more} more") }
+}
+
+/// Decides, where these nodes have not said that they read such records.
+pub(in crate::metadata) fn decide(
+    catalog: &Catalog,
+    wish: LayoutChange,
+    outdated: &[NodeId],
+) -> Result<(Decided, Option<Change>), Refusal> {
+    let change = match wish {
+        LayoutChange::Admit { node, disk, site, at } => admit(catalog, node, disk, &site)?
+            .map(|node| LayoutChange::Admit { node: Some(node), disk, site, at }),
+        LayoutChange::Leave { node, is_leaving, throttle } => {
+            (leave(catalog, node, is_leaving)? || throttle.is_some()).then_some(wish)
+        }
+        LayoutChange::Forget(node) => {
+            let is_empty = || !catalog.partitions().any(|id| catalog.has_copy(node, id));
+            (catalog.layout.leaving.contains(&node) && is_empty()).then_some(wish)
+        }
+        LayoutChange::Move { moves, throttle, is_planned } => {
+            let moves = changed_moves(catalog, moves)?;
+            let has_effect = !moves.is_empty() || throttle.is_some() && catalog.has_moves();
+            has_effect.then_some(LayoutChange::Move { moves, throttle, is_planned })
+        }
+        LayoutChange::Advance { mut permitted, mut done } => {
+            let placed = |step: &Step| catalog.placed(step.partition);
+            permitted.retain(|step| placed(step).is_some_and(|placed| placed.lacks_permit(step)));
+            done.retain(|step| placed(step).is_some_and(|placed| placed.ends_with(step)));
+            (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
+        }
+        LayoutChange::Rates { node, mut rates } => {
+            // Tools take back what nobody has set, and the metadata log keeps every change for ever.
+            rates.retain(|&(rate, bytes)| catalog.layout.rate(node, rate) != bytes);
+            (!rates.is_empty()).then_some(LayoutChange::Rates { node, rates })
+        }
+        LayoutChange::Recovered { node, at } => {
+            let mut known = catalog.layout.recoveries.iter();
+            (!known.any(|known| (known.node, known.at) == (node, at))).then_some(wish)
+        }
+        LayoutChange::Describe(_) => Some(wish),
+    };
+    // A dead node goes without its help.
+    let leaves =
+        |node: &NodeId| matches!(&change, Some(LayoutChange::Leave { node: leaving, .. }) if leaving == node);
+    match outdated.iter().find(|node| !leaves(node)).filter(|_| change.is_some() && !catalog.has_layout()) {
+        Some(&node) => Err(too_early(node)),
+        None => Ok((Decided::Valid, change.map(Change::Layout))),
+    }
+}
+
+/// For who asks while a node may not understand it.
+pub(crate) fn too_early(node: NodeId) -> Refusal {
+    let message = format!(
+        "node {node} runs an older release, or has not been heard: nodes join and partitions move only once all nodes have run \
+         this one together; start or upgrade that node"
+    );
+    Refusal { reason: Reason::Unsupported, message }
+}
+
+fn refuse<T>(message: String) -> Result<T, Refusal> {
+    Err(Refusal { reason: Reason::InvalidRequest, message })
+}
+
+/// The number of a node that joins; none where it has already.
+fn admit(catalog: &Catalog, node: Option<NodeId>, disk: u64, site: &Site) -> Result<Option<NodeId>, Refusal> {
+    let (members, layout) = (catalog.members(), &catalog.layout);
+    if members.iter().any(|member| member.copy == disk) {
+        return Ok(None);
+    }
+    if layout.former.values().any(|former| *former == disk) {
+        return refuse(
+            "it was decommissioned with this data directory; start it with an empty one".to_owned(),
+        );
+    }
+    if members.len() >= NODES_MAX {
+        return refuse(format!("a cluster has {NODES_MAX} nodes at most"));
+    }
+    let is_there = |(_, other): &(NodeId, &Site)| (&other.host, other.port) == (&site.host, site.port);
+    if let Some((other, _)) = layout.sites().find(is_there) {
+        return refuse(format!(
+            "node {other} is at {}:{}; give this one another --rpc, or --node-id {other} if it is to replace that node",
+            site.host, site.port
+        ));
+    }
+    let is_free = |node: &NodeId| !catalog.is_member(*node) && !layout.former.contains_key(node);
+    match node {
+        Some(node) if catalog.is_member(node) => refuse(format!("the cluster has a node {node} already")),
+        Some(node) => Ok(Some(node)),
+        None => Ok((1..).map(NodeId).find(is_free)),
+    }
+}
+
+/// Whether it is news that a node leaves, or stays.
+fn leave(catalog: &Catalog, node: NodeId, is_leaving: bool) -> Result<bool, Refusal> {
+    if !catalog.is_member(node) {
+        if is_leaving && catalog.layout.former.contains_key(&node) {
+            return Ok(false);
+        }
+        return refuse(Unmovable::NoMember(node).words());
+    }
+    if is_leaving == catalog.layout.leaving.contains(&node) {
+        return Ok(false);
+    }
+    let left = catalog.staying().filter(|other| *other != node).count();
+    if is_leaving && left == 0 {
+        return refuse(format!("node {node} is the last one of its cluster"));
+    }
+    let stuck: Vec<PartitionId> =
+        catalog.partitions().filter(|&id| is_leaving && catalog.target(id).len() > left).collect();
+    if !stuck.is_empty() {
+        return refuse(format!(
+            "{} would be left without node {node}, too few for the copies of {}; let another node join first, or give these \
+             fewer copies with `cluster reassign`",
+            counted(left, "node"),
+            named(catalog, &stuck)
+        ));
+    }
+    Ok(true)
+}
+
+/// Those that change something.
+fn changed_moves(catalog: &Catalog, mut moves: Vec<Move>) -> Result<Vec<Move>, Refusal> {
+    if moves.len() > MOVES_MAX {
+        return refuse(format!("{MOVES_MAX} partitions at most are moved by one request"));
+    }
+    for Move { partition, nodes } in &moves {
+        let problem = match nodes {
+            Some(nodes) => check_move(catalog, *partition, nodes).err(),
+            None => kept_from_leaving(catalog, &catalog.settled(*partition)).map(Unmovable::Leaving),
+        };
+        if let Some(problem) = problem {
+            return refuse(format!("{} is not moved: {}", catalog.name_of(*partition), problem.words()));
+        }
+    }
+    moves.retain(|Move { partition, nodes }| match nodes {
+        Some(nodes) => *nodes != catalog.target(*partition),
+        None => catalog.target(*partition) != catalog.settled(*partition),
+    });
+    Ok(moves)
+}

@@ -1,0 +1,105 @@
+//! Moves that a cluster makes by itself: away from nodes that leave, and to more copies for topics that had few for want of nodes.
+
+use std::collections::BTreeMap;
+
+use ringmain_wire::ids::{NodeId, PartitionId};
+
+use super::Move;
+use super::spread::{Racked, sharing};
+use crate::metadata::catalog::{Catalog, Topic};
+use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
+
+const COPIES_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
+
+/// What nodes have, or are going to.
+#[derive(Debug, Default)]
+struct Counts {
+    copies: BTreeMap<NodeId, usize>,
+    leads: BTreeMap<NodeId, usize>,
+}
+
+impl Counts {
+    fn add(&mut self, nodes: &[NodeId]) {
+        nodes.iter().for_each(|node| *self.copies.entry(*node).or_default() += 1);
+        nodes.iter().take(1).for_each(|node| *self.leads.entry(*node).or_default() += 1);
+    }
+
+    fn remove(&mut self, nodes: &[NodeId]) {
+        nodes.iter().for_each(|node| *self.copies.entry(*node).or_default() -= 1);
+        nodes.iter().take(1).for_each(|node| *self.leads.entry(*node).or_default() -= 1);
+    }
+}
+
+/// Whether a topic is to get more copies now.
+pub(crate) fn grows(catalog: &Catalog, topic: &Topic) -> bool {
+    topic.wants_copies && catalog.has_layout() && catalog.staying().count() >= COPIES_WANTED
+}
+
+/// Partitions that are to be sent somewhere, with how many copies each is to have.
+pub(crate) fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)> {
+    let leaving = catalog.layout.leaving();
+    let topics = catalog.topics().map(|topic| (topic, grows(catalog, topic)));
+    topics.filter(|(_, grows)| *grows || !leaving.is_empty()).flat_map(move |(topic, grows)| {
+        topic.partition_ids().filter_map(move |id| {
+            let target = topic.places.target(id.index);
+            let wanted = if grows { target.len().max(COPIES_WANTED) } else { target.len() };
+            (wanted > target.len() || target.iter().any(|node| leaving.contains(node)))
+                .then_some((id, wanted))
+        })
+    })
+}
+
+/// Where they go, so many at most; only to nodes that are there.
+pub(crate) fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usize) -> Vec<Move> {
+    let unplanned: BTreeMap<PartitionId, usize> = unplanned(catalog).collect();
+    if unplanned.is_empty() {
+        return Vec::new();
+    }
+    let mut counts = Counts::default();
+    // Those that get more copies are placed anew: where they are now says nothing.
+    let counts_already =
+        |id: &PartitionId| unplanned.get(id).is_none_or(|&wanted| wanted == catalog.target(*id).len());
+    catalog.partitions().filter(counts_already).for_each(|id| counts.add(&catalog.target(id)));
+    let (staying, mut moves, mut room) = (catalog.racked(), Vec::new(), moves_max);
+    let free: Vec<Racked<'_>> = staying.iter().copied().filter(|&(node, _)| is_there(node)).collect();
+    for (&id, &wanted) in &unplanned {
+        // One that is on its way to a node that leaves takes no more room than it has.
+        let is_new = !catalog.layout.moving().contains(&id);
+        if is_new && room == 0 {
+            continue;
+        }
+        let before = catalog.target(id);
+        let Some(nodes) = choose(&before, wanted, &staying, &free, &counts) else { continue };
+        room -= usize::from(is_new);
+        if counts_already(&id) {
+            counts.remove(&before);
+        }
+        counts.add(&nodes);
+        moves.push(Move { partition: id, nodes: Some(nodes) });
+    }
+    moves
+}
+
+/// The nodes of `before` that stay, and as many of the `free` ones as are lacking; none where there are too few.
+fn choose(
+    before: &[NodeId],
+    wanted: usize,
+    staying: &[Racked<'_>],
+    free: &[Racked<'_>],
+    counts: &Counts,
+) -> Option<Vec<NodeId>> {
+    let stays = |node: &NodeId| staying.iter().copied().find(|(other, _)| other == node);
+    let mut chosen: Vec<Racked<'_>> = before.iter().filter_map(stays).collect();
+    let keeps_leader = chosen.first().map(|(node, _)| node) == before.first() && wanted == before.len();
+    let count = |counts: &BTreeMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
+    while chosen.len() < wanted {
+        let others = free.iter().copied().filter(|other| !chosen.contains(other));
+        let best = others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.copies, other.0)))?;
+        chosen.push(best);
+    }
+    if !keeps_leader {
+        let least = (0..chosen.len()).min_by_key(|&place| count(&counts.leads, chosen[place].0))?;
+        chosen.swap(0, least);
+    }
+    Some(chosen.into_iter().map(|(node, _)| node).collect())
+}

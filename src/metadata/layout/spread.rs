@@ -1,0 +1,113 @@
+//! Which nodes are chosen: over racks first, then over nodes.
+//!
+//! Every node works out for itself where a new topic is and who votes on the metadata, and again at each start. So [`rows`] and [`voters`]
+//! belong to the format of the metadata log, and give the same for ever.
+
+use std::collections::BTreeMap;
+
+use ringmain_wire::ids::NodeId;
+
+/// A node, with its rack. One without is like a rack of its own.
+pub(crate) type Racked<'a> = (NodeId, Option<&'a str>);
+
+/// How many of `chosen` fail together with a node.
+pub(crate) fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
+    chosen.iter().filter(|(_, other)| rack.is_some() && *other == rack).count()
+}
+
+/// So many of these, each from a rack that has had least; among equals the one that stands first.
+fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize) -> Vec<NodeId> {
+    let (mut left, mut chosen): (Vec<_>, Vec<_>) = (nodes.collect(), Vec::new());
+    while chosen.len() < count
+        && let Some(best) = (0..left.len()).min_by_key(|&place| sharing(left[place], &chosen))
+    {
+        chosen.push(left.remove(best));
+    }
+    chosen.into_iter().map(|(node, _)| node).collect()
+}
+
+/// A list of `width` nodes for each node that leads, beginning with the one whose `turn` it is.
+pub(super) fn rows(nodes: &[Racked<'_>], width: usize, turn: u64) -> Vec<Vec<NodeId>> {
+    // The first of each rack, then the second of each: neighbours are in different racks.
+    let mut counted: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut rank = |rack| {
+        let count = counted.entry(rack).or_default();
+        *count += 1;
+        *count - 1
+    };
+    let mut ring: Vec<_> =
+        nodes.iter().map(|&(node, rack)| (rack.map_or(0, &mut rank), rack, node)).collect();
+    ring.sort_unstable();
+    let from =
+        |first: usize| ring.iter().cycle().skip(first).take(ring.len()).map(|&(_, rack, node)| (node, rack));
+    let begin = turn.checked_rem(ring.len() as u64).unwrap_or(0) as usize;
+    (begin..begin + ring.len()).map(|first| choose(from(first), width)).collect()
+}
+
+/// Who votes on the metadata among these: five of five or more, else three. Of two, both only if they did before: they would need each
+/// other. Three also where five would give one rack a majority, and three do not. Who has voted goes on as far as racks allow.
+pub(super) fn voters(nodes: &[Racked<'_>], before: &[NodeId]) -> Vec<NodeId> {
+    let (old, new): (Vec<Racked<'_>>, Vec<_>) = nodes.iter().partition(|(node, _)| before.contains(node));
+    let count = match nodes.len() {
+        5.. => 5,
+        3.. => 3,
+        _ => before.len().clamp(1, 2),
+    };
+    let chosen = |count| choose(old.iter().chain(&new).copied(), count);
+    let is_spread = |voters: &[NodeId]| {
+        let voters: Vec<Racked<'_>> =
+            nodes.iter().copied().filter(|(node, _)| voters.contains(node)).collect();
+        voters.iter().all(|&voter| sharing(voter, &voters) <= voters.len() / 2)
+    };
+    let mut voters = chosen(count);
+    if count == 5 && !is_spread(&voters) && is_spread(&chosen(3)) {
+        voters = chosen(3);
+    }
+    voters.sort_unstable();
+    voters
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_rack_has_a_majority_of_the_voters_where_there_are_three_racks() {
+        let count = |racks: &[&'static str]| voters(&racked(racks), &[]).len();
+        assert_eq!(count(&["a", "a", "a", "b", "c"]), 3);
+        assert_eq!(count(&["a", "a", "b", "b", "c"]), 5);
+        assert_eq!(count(&["a", "a", "a", "b", "b"]), 5, "nothing would be gained");
+    }
+
+    fn racked(racks: &[&'static str]) -> Vec<Racked<'static>> {
+        (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
+    }
+
+    fn numbers(nodes: &[NodeId]) -> Vec<u32> {
+        nodes.iter().map(|node| node.get()).collect()
+    }
+
+    #[test]
+    fn copies_go_round_the_nodes_and_never_share_a_rack_where_there_are_enough() {
+        let rows =
+            |racks, turn| rows(&racked(racks), 3, turn).iter().map(|row| numbers(row)).collect::<Vec<_>>();
+        assert_eq!(rows(&["", "", "", ""], 6), [[3, 4, 1], [4, 1, 2], [1, 2, 3], [2, 3, 4]]);
+        let stretched = rows(&["a", "a", "b", "b", "c", "c"], 0);
+        assert_eq!(stretched, [[1, 3, 5], [3, 5, 2], [5, 2, 4], [2, 4, 6], [4, 6, 1], [6, 1, 3]]);
+        for row in rows(&["a", "a", "a", "b", "c"], 0) {
+            assert!(row.contains(&4) && row.contains(&5), "{row:?}");
+        }
+    }
+
+    #[test]
+    fn three_or_five_vote_and_no_rack_has_a_majority_that_need_not() {
+        let voters = |racks, before: &[u32]| {
+            numbers(&voters(&racked(racks), &before.iter().copied().map(NodeId).collect::<Vec<_>>()))
+        };
+        assert_eq!(voters(&["", ""], &[1]), [1], "two would need each other");
+        assert_eq!(voters(&["", ""], &[1, 2, 3]), [1, 2], "no disk is the only one with the metadata");
+        assert_eq!(voters(&["", "", "", ""], &[2, 3, 4]), [2, 3, 4]);
+        assert_eq!(voters(&["a", "a", "b", "c"], &[1, 2, 3]), [1, 3, 4]);
+        assert_eq!(voters(&["a", "a", "a", "b", "b", "c", "c"], &[1, 2, 3, 4, 6]), [1, 2, 4, 5, 6]);
+    }
+}

@@ -1,0 +1,211 @@
+//! The layout as a state machine: wishes are decided and applied as the controller does.
+
+use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
+
+use super::deciding::decide;
+use super::planning::{plan, unplanned};
+use super::*;
+use crate::metadata::catalog::Change;
+
+const ORDERS: TopicId = TopicId([1; 16]);
+const FIRST: PartitionId = PartitionId::new(ORDERS, PartitionIndex(0));
+
+fn nodes(numbers: &[u32]) -> Vec<NodeId> {
+    numbers.iter().copied().map(NodeId).collect()
+}
+
+fn create(catalog: &mut Catalog, id: TopicId, partitions: u32, replication_factor: u16) {
+    let name = format!("topic-{}", id.0[0]);
+    catalog.apply(&Change::CreateTopic { id, name, partitions, replication_factor, configs: Vec::new() });
+}
+
+fn found(catalog: &mut Catalog, count: u32) {
+    let members = (1..=count).map(|node| ReplicaId { node: NodeId(node), copy: u64::from(node) << 32 });
+    catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members: members.collect() });
+}
+
+/// So many nodes, and a partition on the first three.
+fn cluster(count: u32) -> Catalog {
+    let mut catalog = Catalog::default();
+    found(&mut catalog, count);
+    create(&mut catalog, ORDERS, 1, 3);
+    catalog
+}
+
+/// Whether anything was logged, or why not.
+fn ask(catalog: &mut Catalog, wish: LayoutChange) -> Result<bool, String> {
+    let (_, change) = decide(catalog, wish, &[]).map_err(|refusal| refusal.message)?;
+    Ok(change.map(|change| catalog.apply(&Change::decode(&change.encode()).unwrap())).is_some())
+}
+
+fn admission(disk: u64) -> LayoutChange {
+    let site = Site { host: format!("host-{disk}"), port: 1, rack: None };
+    LayoutChange::Admit { node: None, disk, site, at: TimestampMs(5) }
+}
+
+fn send(catalog: &mut Catalog, to: Option<&[u32]>) -> Result<bool, String> {
+    let moves = vec![Move { partition: FIRST, nodes: to.map(nodes) }];
+    ask(catalog, LayoutChange::Move { moves, throttle: None, is_planned: false })
+}
+
+fn step(catalog: &Catalog, partition: PartitionId, epoch: i32) -> Step {
+    Step { partition, serial: catalog.placed(partition).unwrap().serial(), epoch: LeaderEpoch(epoch) }
+}
+
+fn permit(catalog: &mut Catalog, step: Step) -> bool {
+    ask(catalog, LayoutChange::Advance { permitted: vec![step], done: Vec::new() }).unwrap()
+}
+
+fn finish(catalog: &mut Catalog, step: Step) -> bool {
+    ask(catalog, LayoutChange::Advance { permitted: Vec::new(), done: vec![step] }).unwrap()
+}
+
+fn leave(catalog: &mut Catalog, node: u32) -> Result<bool, String> {
+    ask(catalog, LayoutChange::Leave { node: NodeId(node), is_leaving: true, throttle: None })
+}
+
+/// Everything is carried out that the cluster wants by itself.
+fn settle(catalog: &mut Catalog) {
+    loop {
+        for id in catalog.layout.moving.clone() {
+            let step = step(catalog, id, 9);
+            assert!(finish(catalog, step));
+        }
+        let moves = plan(catalog, |_| true, 4);
+        assert!(moves.len() <= 4);
+        if !ask(catalog, LayoutChange::Move { moves, throttle: None, is_planned: true }).unwrap() {
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_copy_that_leaves_stays_until_the_move_is_over_and_is_another_one_when_it_comes_back() {
+    let mut catalog = cluster(4);
+    let before = catalog.wanted_copies(FIRST);
+    assert_eq!(send(&mut catalog, Some(&[4, 1, 2])), Ok(true));
+    assert_eq!((catalog.copies(FIRST), catalog.settled(FIRST)), (nodes(&[4, 1, 2, 3]), nodes(&[1, 2, 3])));
+    assert_eq!(send(&mut catalog, Some(&[4, 1, 2])), Ok(false), "asked twice");
+    let done = step(&catalog, FIRST, 3);
+    assert!(finish(&mut catalog, done));
+    assert_eq!(catalog.copies(FIRST), nodes(&[4, 1, 2]));
+
+    send(&mut catalog, Some(&[1, 2, 3])).unwrap();
+    let after = catalog.wanted_copies(FIRST);
+    assert_eq!(after[..2], before[..2]);
+    assert_ne!(after[2], before[2], "it has forgotten its votes");
+    assert_eq!(catalog.first_voters(FIRST).0, before);
+}
+
+#[test]
+fn a_move_is_taken_back_at_once_as_long_as_no_leader_was_permitted_anything() {
+    let mut catalog = cluster(4);
+    send(&mut catalog, Some(&[1, 2, 4])).unwrap();
+    assert_eq!(send(&mut catalog, None), Ok(true));
+    assert_eq!((catalog.copies(FIRST), catalog.layout.moving.len()), (nodes(&[1, 2, 3]), 0));
+
+    send(&mut catalog, Some(&[1, 2, 4])).unwrap();
+    let permitted = step(&catalog, FIRST, 5);
+    assert!(permit(&mut catalog, permitted));
+    send(&mut catalog, None).unwrap();
+    assert_eq!(catalog.copies(FIRST), nodes(&[1, 2, 3, 4]), "node 4 may vote");
+    assert!(!finish(&mut catalog, Step { epoch: LeaderEpoch(6), ..permitted }), "that is of the move before");
+    let deposed = step(&catalog, FIRST, 4);
+    assert!(!finish(&mut catalog, deposed), "it does not know what the leader of epoch 5 has done");
+    assert!(finish(&mut catalog, Step { epoch: LeaderEpoch(7), ..deposed }));
+    assert_eq!(catalog.copies(FIRST), nodes(&[1, 2, 3]));
+}
+
+#[test]
+fn a_move_that_cannot_be_is_refused_with_the_reason() {
+    let mut catalog = cluster(4);
+    leave(&mut catalog, 4).unwrap();
+    for (to, words) in [
+        (&[][..], "it needs one node at least"),
+        (&[1, 1], "node 1 is named twice"),
+        (&[1, 7], "the cluster has no node 7"),
+        (&[1, 4], "node 4 is being decommissioned"),
+    ] {
+        let refusal = send(&mut catalog, Some(to)).unwrap_err();
+        assert!(refusal.starts_with(&format!("topic-1/0 is not moved: {words}")), "{refusal}");
+    }
+}
+
+#[test]
+fn topics_of_a_lone_node_get_three_copies_with_the_third_node_and_all_nodes_lead() {
+    let mut catalog = Catalog::default();
+    create(&mut catalog, ORDERS, 9, 1);
+    found(&mut catalog, 1);
+    ask(&mut catalog, admission(20)).unwrap();
+    assert_eq!((unplanned(&catalog).count(), catalog.voters().count()), (0, 1), "two would need each other");
+    let moves =
+        vec![Move { partition: PartitionId::new(ORDERS, PartitionIndex(8)), nodes: Some(nodes(&[2])) }];
+    ask(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: false }).unwrap();
+    assert!(catalog.by_id(ORDERS).unwrap().wants_copies, "another node is not another number of copies");
+    let by_choice = TopicId([2; 16]);
+    create(&mut catalog, by_choice, 1, 1);
+    ask(&mut catalog, admission(30)).unwrap();
+    assert_eq!(ask(&mut catalog, admission(30)), Ok(false), "asked twice");
+    assert_eq!((unplanned(&catalog).count(), catalog.voters().count()), (9, 3));
+    settle(&mut catalog);
+    let topic = catalog.by_id(ORDERS).unwrap();
+    assert_eq!((topic.replication_factor, topic.wants_copies), (3, false));
+    let leads = |node| topic.partition_ids().filter(|&id| catalog.target(id)[0] == node).count();
+    assert_eq!(nodes(&[1, 2, 3]).into_iter().map(leads).collect::<Vec<_>>(), [3, 3, 3]);
+    assert_eq!(catalog.by_id(by_choice).unwrap().replication_factor, 1);
+}
+
+#[test]
+fn a_node_leaves_only_where_all_its_copies_have_somewhere_to_go_and_its_number_is_not_given_again() {
+    let mut catalog = cluster(3);
+    let refusal = leave(&mut catalog, 1).unwrap_err();
+    assert!(refusal.contains("too few for the copies of topic-1/0"), "{refusal}");
+    ask(&mut catalog, admission(40)).unwrap();
+    assert_eq!(leave(&mut catalog, 1), Ok(true));
+    assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(false), "it still has a copy");
+    assert!(plan(&catalog, |node| node != NodeId(4), 9).is_empty(), "nothing goes to a node that is away");
+    create(&mut catalog, TopicId([2; 16]), 4, 3);
+    assert_eq!(unplanned(&catalog).count(), 1, "nothing new goes there");
+    settle(&mut catalog);
+    assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
+    assert_eq!(catalog.voters().map(|voter| voter.node).collect::<Vec<_>>(), nodes(&[2, 3, 4]));
+    assert!(ask(&mut catalog, admission(1 << 32)).unwrap_err().contains("was decommissioned"));
+    ask(&mut catalog, admission(50)).unwrap();
+    assert_eq!(catalog.staying().collect::<Vec<_>>(), nodes(&[2, 3, 4, 5]));
+}
+
+#[test]
+fn nothing_is_written_that_a_node_may_not_read_unless_that_one_is_to_leave() {
+    let catalog = cluster(4);
+    let refusal = decide(&catalog, admission(50), &nodes(&[4])).unwrap_err();
+    assert!(refusal.message.starts_with("node 4 runs an older release"), "{refusal:?}");
+    let leave = |node| LayoutChange::Leave { node: NodeId(node), is_leaving: true, throttle: None };
+    assert!(decide(&catalog, leave(3), &nodes(&[4])).is_err());
+    assert!(decide(&catalog, leave(4), &nodes(&[4])).is_ok());
+}
+
+#[test]
+fn a_throttle_lasts_until_nothing_moves_and_the_lowest_ceiling_counts() {
+    let mut catalog = cluster(4);
+    let moves = vec![Move { partition: FIRST, nodes: Some(nodes(&[1, 2, 4])) }];
+    ask(&mut catalog, LayoutChange::Move { moves, throttle: Some(900), is_planned: false }).unwrap();
+    ask(&mut catalog, LayoutChange::Rates { node: Some(NodeId(4)), rates: vec![(Rate::Received, Some(70))] })
+        .unwrap();
+    let ceilings =
+        |catalog: &Catalog| [Rate::Sent, Rate::Received].map(|rate| catalog.layout.ceiling(NodeId(4), rate));
+    assert_eq!(ceilings(&catalog), [Some(900), Some(70)]);
+    settle(&mut catalog);
+    assert_eq!(ceilings(&catalog), [None, Some(70)]);
+}
+
+#[test]
+fn small_topics_and_added_partitions_take_the_nodes_in_turns() {
+    let mut catalog = cluster(3);
+    ask(&mut catalog, admission(40)).unwrap();
+    let id = TopicId([2; 16]);
+    create(&mut catalog, id, 1, 3);
+    catalog.apply(&Change::AddPartitions { id, partitions: 3 });
+    create(&mut catalog, TopicId([3; 16]), 1, 3);
+    let leaders: Vec<NodeId> = catalog.partitions().map(|id| catalog.target(id)[0]).collect();
+    assert_eq!(leaders, nodes(&[1, 2, 3, 4, 1]));
+}

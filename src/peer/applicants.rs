@@ -1,0 +1,111 @@
+//! Nodes that ask to be members: a connection with one question and one answer. Who may is up to the cluster; here it is only checked that
+//! they could be talked to.
+
+use core::net::IpAddr;
+
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::ConnectionId;
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{Admission, Application, Kind, LAYOUT_VERSION, Reason, Refusal, encode};
+
+use super::{Links, Proof};
+
+/// Somebody who waits for an answer.
+#[derive(Debug)]
+pub struct Applicant {
+    /// On which it does.
+    pub connection: ConnectionId,
+    /// What it has said; with the host that it comes from, where it has named none.
+    pub application: Application,
+    /// The host at which it has found this node.
+    pub reached_at: String,
+}
+
+/// An address as it stands in front of a port.
+pub fn host_of(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => format!("[{address}]"),
+    }
+}
+
+impl Links {
+    /// Whoever has connected asks to be a member.
+    pub(super) fn handle_application<M>(
+        &mut self,
+        connection: ConnectionId,
+        body: &[u8],
+        effects: &mut Effects<M>,
+    ) {
+        match self.read_application(connection, body) {
+            Ok(applicant) => self.applicants.push_back(applicant),
+            Err(words) => {
+                tracing::info!("a node that asks to join is refused: {words}");
+                self.turn_down(connection, Reason::Stranger, words, effects);
+            }
+        }
+    }
+
+    fn read_application(&mut self, connection: ConnectionId, body: &[u8]) -> Result<Applicant, String> {
+        let mut application: Application = frame::decode(body).map_err(|error| error.to_string())?;
+        let incoming = self.incoming.get_mut(&connection).ok_or("its connection has ended")?;
+        if core::mem::replace(&mut incoming.has_applied, true) || self.this.shard != ShardId(0) {
+            return Err("it has to ask once, at the address of --rpc".to_owned());
+        }
+        let (proof, ends) = (incoming.proof, incoming.ends.ok_or("its connection has ended")?);
+        let needed = self.version_min.max(LAYOUT_VERSION);
+        if application.version_max < needed {
+            return Err(format!(
+                "it runs an older release than its cluster needs, without version {needed} of the protocol"
+            ));
+        }
+        match (proof, application.node) {
+            (Proof::Plain, _) if self.roster.needs_certificate || self.needs_tls => {
+                return Err("only nodes with a certificate join this cluster; start it with --tls-cert and --tls-node-ca".to_owned());
+            }
+            (Proof::Plain, _) => {}
+            (_, node) => {
+                proof.check(node.unwrap_or(NodeId(u32::MAX)), true).map_err(|refusal| refusal.message)?;
+            }
+        }
+        if application.site.host.is_empty() {
+            application.site.host = host_of(ends.remote.ip());
+        }
+        Ok(Applicant { connection, application, reached_at: host_of(ends.local.ip()) })
+    }
+
+    /// The next one who waits.
+    pub fn poll_applicant(&mut self) -> Option<Applicant> {
+        self.applicants.pop_front()
+    }
+
+    /// Tells one that it is a member, unless it has gone.
+    pub fn admit<M>(&mut self, connection: ConnectionId, admission: &Admission, effects: &mut Effects<M>) {
+        self.answer_applicant(connection, encode(Kind::Admitted, admission, []), effects);
+    }
+
+    /// Tells one that it is none.
+    pub fn turn_down<M>(
+        &mut self,
+        connection: ConnectionId,
+        reason: Reason,
+        message: String,
+        effects: &mut Effects<M>,
+    ) {
+        let refusal = Refusal { reason: reason.number(), message };
+        self.answer_applicant(connection, encode(Kind::Refusal, &refusal, []), effects);
+    }
+
+    fn answer_applicant<M>(
+        &mut self,
+        connection: ConnectionId,
+        segments: Vec<bytes::Bytes>,
+        effects: &mut Effects<M>,
+    ) {
+        if self.incoming.contains_key(&connection) {
+            effects.push(Effect::Send { connection, segments });
+            self.hang_up(connection, effects);
+        }
+    }
+}

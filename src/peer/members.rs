@@ -1,0 +1,199 @@
+//! Which nodes are peers, and where they are looked for. Those that the node was started with say whom to ask first; then nodes come and go
+//! with the metadata. One that has yet to hear of a member learns of it when that one connects.
+
+use std::collections::BTreeMap;
+
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::peer::{Hello, Introduction, LAYOUT_VERSION, Peer, Reason, Refusal};
+
+use super::{LinkEvent, Links, Loss, PeerAddress, PeerNode, Proof};
+
+/// Most peers: far more than a cluster has members.
+const PEERS_MAX: usize = 256;
+
+/// What the copies on a data directory of this name are called.
+pub const fn copy_of(disk: [u8; 16]) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = disk;
+    u64::from_le_bytes([a, b, c, d, e, f, g, h])
+}
+
+/// Who says where a node is, in the order in which that is tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    /// What this node was started with.
+    Given,
+    Metadata,
+    /// From there it has connected.
+    Seen,
+}
+
+/// Where a node may be.
+#[derive(Debug)]
+pub(super) struct Addresses {
+    /// One at least.
+    known: BTreeMap<Source, PeerAddress>,
+    tried: Source,
+}
+
+impl Addresses {
+    fn new(source: Source, address: PeerAddress) -> Self {
+        Self { known: BTreeMap::from([(source, address)]), tried: source }
+    }
+
+    /// The one that is dialled.
+    pub(super) fn tried(&self) -> &PeerAddress {
+        &self.known[&self.tried]
+    }
+
+    /// The one for people and clients: a name, which certificates may have, goes before what was only seen.
+    pub(super) fn told(&self) -> &PeerAddress {
+        let named = self.known.range(..Source::Seen).next_back().filter(|_| self.tried == Source::Seen);
+        named.map_or_else(|| self.tried(), |(_, address)| address)
+    }
+
+    /// The node was not found there.
+    pub(super) fn try_next(&mut self) {
+        let sources = || self.known.keys().copied();
+        let is_other = |source: &Source| self.known[source] != *self.tried();
+        let next = sources().filter(|source| *source > self.tried).chain(sources()).find(is_other);
+        self.tried = next.unwrap_or(self.tried);
+    }
+}
+
+/// What is known of the members of the cluster besides where they are.
+#[derive(Debug, Default)]
+pub(super) struct Roster {
+    /// Nodes that have left, with the disks that they had; none before the metadata says where nodes are.
+    former: Option<BTreeMap<NodeId, u64>>,
+    /// The cluster that peers are in, for a node that has yet to learn it.
+    heard_of: Option<[u8; 16]>,
+    /// A peer has said that this node has left.
+    pub(super) is_dismissed: bool,
+    /// Nobody becomes a peer without the certificate of a node.
+    pub(super) needs_certificate: bool,
+}
+
+impl Links {
+    /// The same where only nodes with a certificate become members, if so asked.
+    #[must_use]
+    pub fn with_certificates_needed(mut self, are_needed: bool) -> Self {
+        self.roster.needs_certificate = are_needed;
+        self
+    }
+
+    /// Whether a peer has said that this node has been decommissioned.
+    pub const fn is_dismissed(&self) -> bool {
+        self.roster.is_dismissed
+    }
+
+    /// The host at which a node is reached now.
+    pub fn working_host(&self, node: NodeId) -> Option<&str> {
+        Some(&self.nodes.get(&node).filter(|_| self.reaches(node))?.addresses.tried().host)
+    }
+
+    /// The metadata says that members are there, and that these nodes have left.
+    pub fn follow<M>(
+        &mut self,
+        now: Mono,
+        members: impl Iterator<Item = PeerAddress>,
+        former: &BTreeMap<NodeId, u64>,
+        effects: &mut Effects<M>,
+    ) {
+        members.for_each(|address| self.note_address(now, Source::Metadata, address));
+        for (&node, &disk) in former {
+            // Its number may be that of a later member, of which the metadata here has yet to tell.
+            if self.nodes.get(&node).is_some_and(|known| known.version == 0 || copy_of(known.disk) == disk) {
+                self.part_with(node, effects);
+            }
+        }
+        self.roster.former = Some(former.clone());
+    }
+
+    /// A node may be found there.
+    pub(super) fn note_address(&mut self, now: Mono, source: Source, address: PeerAddress) {
+        let node = address.node;
+        if node == self.this.node || self.is_closed {
+            return;
+        }
+        if let Some(known) = self.nodes.get_mut(&node) {
+            known.addresses.known.insert(source, address);
+            return;
+        }
+        let addresses = Addresses::new(source, address);
+        let software = String::new();
+        self.nodes.insert(
+            node,
+            PeerNode { addresses, disk: [0; 16], generation: 0, version: 0, software, ports: Vec::new() },
+        );
+        // The first shard listens where the node is found, and says where the others do.
+        self.add(Peer { node, shard: ShardId(0) }, now);
+    }
+
+    fn part_with<M>(&mut self, node: NodeId, effects: &mut Effects<M>) {
+        self.nodes.remove(&node);
+        self.problems.handle_over(node);
+        self.dials.retain(|_, to| to.node != node);
+        let incoming = self
+            .incoming
+            .iter()
+            .filter(|(_, incoming)| incoming.from().is_some_and(|from| from.peer.node == node));
+        let mut connections: Vec<ConnectionId> = incoming.map(|(&connection, _)| connection).collect();
+        for (peer, link) in self.links.extract_if(.., |to, _| to.node == node) {
+            connections.extend(link.connection());
+            self.events.push_back(LinkEvent::Lost { peer, loss: Loss::Refused });
+        }
+        connections.into_iter().for_each(|connection| self.hang_up(connection, effects));
+    }
+
+    /// Whether who says hello is a peer, or a member of which this node has yet to hear.
+    pub(super) fn is_peer(&self, hello: &Hello, proof: Proof) -> bool {
+        let ours = self.this.cluster.or(self.roster.heard_of);
+        let is_proven = proof != Proof::Plain || !self.roster.needs_certificate;
+        self.nodes.contains_key(&hello.from.node)
+            || ours.is_some()
+                && hello.from.cluster == ours
+                && hello.version_max >= LAYOUT_VERSION
+                && is_proven
+                && self.nodes.len() < PEERS_MAX
+    }
+
+    /// Refuses a node that has left this cluster.
+    pub(super) fn check_former(&self, from: &Introduction) -> Result<(), Refusal> {
+        let disk = self.roster.former.as_ref().and_then(|former| former.get(&from.node));
+        if disk == Some(&copy_of(from.disk)) {
+            let message = format!("node {} has been decommissioned", from.node);
+            return Err(Refusal { reason: Reason::Dismissed.number(), message });
+        }
+        Ok(())
+    }
+
+    /// A peer has connected from this host. In a cluster whose nodes never change, only what it was started with counts.
+    pub(super) fn note_seen(&mut self, now: Mono, from: &Introduction, host: Option<String>) {
+        self.roster.heard_of = self.roster.heard_of.or(from.cluster);
+        if let Some((host, &port)) = host.zip(from.ports.first())
+            && (self.roster.former.is_some() || !self.nodes.contains_key(&from.node))
+        {
+            self.note_address(now, Source::Seen, PeerAddress { node: from.node, host, port });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_looked_for_at_each_address_in_turn_and_told_of_by_its_name() {
+        let at = |host: &str| PeerAddress { node: NodeId(2), host: host.to_owned(), port: 1 };
+        let mut addresses = Addresses::new(Source::Given, at("old"));
+        addresses.known.extend([(Source::Metadata, at("new")), (Source::Seen, at("127.0.0.9"))]);
+        let mut next = || {
+            addresses.try_next();
+            [addresses.tried().host.clone(), addresses.told().host.clone()]
+        };
+        assert_eq!([next(), next(), next()], [["new", "new"], ["127.0.0.9", "new"], ["old", "old"]]);
+    }
+}

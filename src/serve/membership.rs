@@ -1,0 +1,201 @@
+//! What a node that starts is to others: alone, one of those that found a cluster, a member, or about to be one.
+
+use ringmain_wal::checkpoint::LogExtent;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
+use ringmain_wire::peer::{Admission, Application, Introduction, Site, VERSION};
+
+use super::ports::Ports;
+use super::setup::{ClusterSetup, Setup};
+use super::{ServeError, joining};
+use crate::boot::disk::DataDirectory;
+use crate::boot::{self, BootError, Booted};
+use crate::host::ShardHost;
+use crate::peer::{Links, PeerAddress};
+use crate::tls::Tls;
+
+/// Who a node is, before its data directory is read.
+pub(super) struct Arrival {
+    pub(super) node: NodeId,
+    /// Of one that has just joined a cluster.
+    admission: Option<Admission>,
+}
+
+impl Arrival {
+    /// A new directory, which is going to be called `disk`, joins the cluster that it is told to: that may give it its number.
+    pub(super) fn of(
+        setup: &Setup,
+        directory: &mut DataDirectory,
+        disk: [u8; 16],
+        ports: &Ports,
+        tls: Option<&Tls>,
+    ) -> Result<Self, ServeError> {
+        // A certificate is made out for one number.
+        let wanted = Some(setup.options.node)
+            .filter(|_| !setup.takes_any_id || tls.is_some_and(|tls| tls.nodes().is_some()));
+        if let Some(superblock) = boot::owner(directory) {
+            return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
+        }
+        // One that is neither is refused by the start, and must not have become a member before.
+        let admission = if boot::is_new(directory) { apply(setup, wanted, disk, ports, tls)? } else { None };
+        Ok(Self {
+            node: admission.as_ref().map_or(setup.options.node, |admission| admission.node),
+            admission,
+        })
+    }
+}
+
+/// Asks to be a member, if it is told of a cluster to join.
+fn apply(
+    setup: &Setup,
+    node: Option<NodeId>,
+    disk: [u8; 16],
+    ports: &Ports,
+    tls: Option<&Tls>,
+) -> Result<Option<Admission>, ServeError> {
+    let Some((cluster, rpc)) =
+        setup.cluster.as_ref().filter(|cluster| !cluster.join.is_empty()).zip(ports.addresses.rpc)
+    else {
+        return Ok(None);
+    };
+    let site = Site {
+        host: cluster.rpc_host.clone().unwrap_or_default(),
+        port: rpc.port(),
+        rack: setup.rack.clone(),
+    };
+    let application = Application { version_max: VERSION, node, disk, site };
+    joining::ask(&cluster.join, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
+}
+
+fn refuse(words: String) -> ServeError {
+    ServeError::Boot(BootError::Identity(words))
+}
+
+/// What each shard is told of other nodes, beside its links with them.
+#[derive(Clone, Debug)]
+pub(super) struct Among {
+    cluster: Option<ClusterSetup>,
+    rack: Option<String>,
+    /// Where native clients of other nodes are to look for this one: empty for where those find it.
+    native_host: String,
+    /// It has no peers, and listens for the first.
+    is_alone: bool,
+}
+
+impl Among {
+    /// A shard with these links; its logs of former starts end there.
+    pub(super) fn link(
+        self,
+        host: ShardHost,
+        links: Option<Links>,
+        former_ends: Vec<LogExtent>,
+    ) -> ShardHost {
+        let Some((links, cluster)) = links.zip(self.cluster) else { return host.with_site(None, self.rack) };
+        let host = host
+            .linked(links)
+            .with_site(cluster.rpc_host, self.rack)
+            .with_catch_up_rate(cluster.catch_up_rate)
+            .with_native_host(self.native_host)
+            .with_loss_accepted(cluster.accepts_loss)
+            .with_former_ends(former_ends);
+        if self.is_alone { host.alone_for_now() } else { host }
+    }
+}
+
+/// How a node stands to others, once its data directory is read.
+pub(super) struct Membership {
+    pub(super) among: Among,
+    /// How many others it talks to.
+    pub(super) peers: usize,
+    /// What its first shard says of itself.
+    this: Introduction,
+    /// Whom it asks first.
+    addresses: Vec<PeerAddress>,
+    needs_tls: bool,
+    needs_certificates: bool,
+}
+
+impl Membership {
+    pub(super) fn of(
+        setup: &Setup,
+        Arrival { node, mut admission }: Arrival,
+        booted: &Booted,
+        ports: &mut Ports,
+        tls: Option<&Tls>,
+    ) -> Result<Self, ServeError> {
+        let (catalog, cluster, disk) = (&booted.catalog, setup.cluster.as_ref(), booted.superblock.disk_id);
+        let metadata =
+            booted.partitions.iter().flatten().find(|partition| partition.id() == PartitionId::METADATA);
+        let is_copy = metadata.is_some_and(|log| log.is_replicated());
+        if !is_copy
+            && metadata.is_some_and(|log| log.end() > Offset::ZERO)
+            && cluster.is_some_and(|it| !it.join.is_empty())
+        {
+            return Err(refuse(
+                "the data directory has topics from running alone, which a cluster cannot take over; join with an empty one, or let \
+                 the others join this node"
+                    .to_owned(),
+            ));
+        }
+        ports.addresses.node = node;
+        if let Some(site) =
+            catalog.layout().site(node).filter(|_| cluster.is_some_and(|cluster| cluster.or_any_port))
+        {
+            ports.move_rpc(site.port);
+        }
+        let others: Vec<NodeId> =
+            catalog.members().iter().map(|member| member.node).filter(|other| *other != node).collect();
+        let knows_one = catalog.layout().sites().any(|(other, _)| other != node);
+        if admission.is_none() && !knows_one {
+            // It ended before it had learnt where the others are.
+            admission = apply(setup, Some(node), disk, ports, tls)?;
+        }
+        let mut addresses = cluster.map(|cluster| cluster.peers.clone()).unwrap_or_default();
+        let told = admission.iter().flat_map(|admission| admission.members.iter().cloned());
+        addresses.extend(told.map(|(node, host, port)| PeerAddress { node, host, port }));
+        addresses.retain(|address| address.node != node);
+        let is_lost = addresses.is_empty() && !others.is_empty() && !knows_one;
+        if is_lost || cluster.is_none() && catalog.cluster().is_some() {
+            let nodes =
+                catalog.members().iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(", ");
+            let remedy = if is_lost {
+                "start this one with --peers, as the others"
+            } else {
+                "let this one listen for them, with --rpc"
+            };
+            return Err(refuse(format!(
+                "the data directory belongs to a cluster of the nodes {nodes}; {remedy}"
+            )));
+        }
+        let is_alone = addresses.is_empty() && !is_copy;
+        if is_alone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
+            tracing::warn!("--accept-loss changes nothing: this node has no others to lose");
+        }
+        let native = ports.addresses.native.ip();
+        let own = (!native.is_unspecified()).then(|| native.to_string());
+        let native_host = cluster.and_then(|cluster| cluster.native_host.clone()).or(own).unwrap_or_default();
+        let this = Introduction {
+            cluster: admission.map(|admission| admission.cluster),
+            node,
+            disk,
+            generation: booted.superblock.generation.0,
+            shard: ShardId(0),
+            ports: ports.rpc.clone(),
+            software: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        Ok(Self {
+            among: Among { cluster: cluster.cloned(), rack: setup.rack.clone(), native_host, is_alone },
+            peers: addresses.len().max(others.len()),
+            this,
+            addresses,
+            needs_tls: tls.is_some_and(Tls::is_required),
+            needs_certificates: tls.is_some_and(|tls| tls.nodes().is_some()),
+        })
+    }
+
+    /// Those of a shard; none where the node listens for no others.
+    pub(super) fn links(&self, shard: ShardId) -> Option<Links> {
+        self.among.cluster.as_ref()?;
+        let links = Links::new(Introduction { shard, ..self.this.clone() }, self.addresses.clone());
+        Some(links.with_tls_needed(self.needs_tls).with_certificates_needed(self.needs_certificates))
+    }
+}

@@ -1,0 +1,134 @@
+//! Whole nodes on loopback that join, leave and lose their disks.
+
+use std::net::SocketAddr;
+
+use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_client::blocking::Client;
+use ringmain_client::{ConsumerConfig, PartitionIndex, ProduceRecord, ProducerConfig, Start};
+use ringmain_tests::fixture::unpack_kept;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, PartitionMove, ReassignRequest};
+
+use super::cluster::{create, ends, read, wait};
+use super::{client_of, directory};
+
+/// Up to four, of which the first begins alone.
+struct Nodes {
+    running: Vec<Option<Beside>>,
+    directories: Vec<tempfile::TempDir>,
+    ports: LoopbackPorts,
+}
+
+impl Nodes {
+    fn new() -> Self {
+        let (running, directories) = (0..4).map(|_| (None, directory())).unzip();
+        Self { running, directories, ports: LoopbackPorts::reserve(4).unwrap() }
+    }
+
+    fn rpc(&self, place: usize) -> SocketAddr {
+        self.ports.addresses().nth(place).unwrap()
+    }
+
+    /// With that id or any, asking the first one to let it in.
+    fn start(&mut self, place: usize, id: Option<u32>) -> NodeId {
+        let small = ServeOptions::small(self.directories[place].path().to_owned(), 1 + place as u16 % 2);
+        let join = (place > 0).then(|| ("127.0.0.1".to_owned(), self.rpc(0).port()));
+        let setup = Setup::new(ServeOptions { node: id.map_or(small.node, NodeId), ..small });
+        let setup = setup.with_peers(self.rpc(place), Vec::new()).with_join(join.into_iter().collect());
+        self.running[place].insert(setup.with_any_id(id.is_none()).start().unwrap()).node()
+    }
+
+    fn stop(&mut self, place: usize) {
+        self.running[place].take().unwrap().stop().unwrap();
+    }
+
+    fn client(&self, place: usize) -> Client {
+        client_of(self.running[place].as_ref().unwrap())
+    }
+
+    /// Until a node knows so many members, and nothing moves.
+    fn at_rest(&self, place: usize, members: usize) -> LayoutResponse {
+        let client = self.client(place);
+        let is_at_rest =
+            |layout: &LayoutResponse| layout.nodes.len() == members && layout.under_way.is_empty();
+        wait(|| client.layout(true).unwrap(), is_at_rest)
+    }
+}
+
+#[test]
+fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_records_behind() {
+    for name in ["data-directory-1", "data-directory-2"] {
+        let mut nodes = Nodes::new();
+        unpack_kept(name, nodes.directories[0].path()).unwrap();
+        let first = nodes.start(0, None);
+        let before = ends(&nodes.client(0));
+        assert!(before.iter().any(|(.., start, end)| end > start), "{before:?}");
+        assert_eq!([1, 2, 3].map(|place| nodes.start(place, None)), [1, 2, 3].map(NodeId));
+        nodes.at_rest(1, 4);
+        nodes.client(1).decommission(DecommissionRequest { node: first, ..Default::default() }).unwrap();
+        let layout = nodes.at_rest(1, 3);
+        nodes.stop(0);
+        assert_eq!(layout.former_nodes, [first]);
+        let mut places = layout.topics.iter().flat_map(|topic| &topic.partitions);
+        assert!(places.all(|copies| copies.len() == 3 && !copies.contains(&first)), "{layout:?}");
+
+        // It finds the others without the one that it was told of.
+        nodes.stop(2);
+        assert_eq!(nodes.start(2, None), NodeId(2));
+        let client = nodes.client(2);
+        assert_eq!(ends(&client), before, "{name}");
+        for (topic, index, start, end) in &before {
+            let consumer = client.consumer(ConsumerConfig::default());
+            consumer.assign(topic, *index, Start::Beginning).unwrap();
+            let records = consumer.records().take((end - start) as usize);
+            assert!(records.map(|record| record.unwrap().offset.get()).eq(*start..*end), "{topic}/{index}");
+        }
+    }
+}
+
+#[test]
+fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_again() {
+    let mut nodes = Nodes::new();
+    assert_eq!([0, 1, 2].map(|place| nodes.start(place, Some(place as u32 + 1))), [1, 2, 3].map(NodeId));
+    nodes.at_rest(0, 3);
+    let client = nodes.client(0);
+    create(&client, "orders", 1, 3);
+    let write = |value: &str| {
+        let producer = client.producer(ProducerConfig::default());
+        producer.send("orders", &ProduceRecord::new(value)).unwrap().wait().unwrap();
+    };
+    write("before");
+    wait(
+        || client.describe_replicas("orders").unwrap(),
+        |topic| topic.partitions[0].replicas.iter().all(|replica| replica.in_sync && replica.lag == 0),
+    );
+
+    for place in [1, 2] {
+        nodes.stop(place);
+        nodes.directories[place] = directory();
+    }
+    let loss = wait(|| client.recover(None).unwrap(), |loss| loss.away.len() == 2);
+    assert!(client.recover(Some(loss.cluster_id)).is_err(), "they may come back with their records");
+    for place in [1, 2] {
+        nodes.start(place, Some(place as u32 + 1));
+    }
+    let loss =
+        wait(|| client.recover(None).unwrap(), |loss| loss.away.is_empty() && !loss.partitions.is_empty());
+    assert_eq!(loss.partitions[0].end.map(ringmain_wire::ids::Offset::get), Some(1));
+    assert!(client.recover(Some([7; 16])).is_err(), "it is another cluster");
+    client.recover(Some(loss.cluster_id)).unwrap();
+    wait(|| client.recover(None).unwrap(), |loss| loss.has_controller && loss.partitions.is_empty());
+    write("after");
+    wait(|| client.layout(false).unwrap(), |layout| layout.recoveries.len() == 1);
+
+    for target in [vec![NodeId(2)], vec![NodeId(1), NodeId(3)]] {
+        let wanted = PartitionMove {
+            topic: "orders".to_owned(),
+            index: PartitionIndex(0),
+            nodes: Some(target.clone()),
+        };
+        client.reassign(ReassignRequest { moves: vec![wanted], throttle: None }).unwrap();
+        assert_eq!(nodes.at_rest(0, 3).topics[0].partitions, [target]);
+        assert_eq!(read(&client, "orders", 0, 2), [(0, "before".to_owned()), (1, "after".to_owned())]);
+    }
+}
