@@ -136,6 +136,8 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("steady", 900, STEADY) },
     Step { when: When::Full, ..proof("cluster-many", 600, CLUSTER_MANY) },
     Step { when: When::Full, ..proof("secure", 300, &["failover", "--secure", "--rate", "5000"]) },
+    Step { when: When::Full, ..proof("growth", 600, &["failover", "--growth", "--rate", "5000"]) },
+    Step { when: When::Full, ..proof("sim-growths", 1800, SIM_GROWTHS) },
     Step { when: When::Full, ..proof("mishaps", 300, &["failover", "--mishaps", "--rate", "1000"]) },
     Step { when: When::Full, ..proof("chaos", 1200, CHAOS) },
     Step { when: When::Full, ..proof("sim-clusters", 1800, SIM_CLUSTERS) },
@@ -194,6 +196,7 @@ const SIM_REPLAYS: &[&str] = &["sim", "--check-determinism", "20"];
 
 /// Whole clusters, each with faults of its own.
 const SIM_CLUSTER: &[&str] = &["sim", "cluster", "--seeds", "0..200", "--jobs", "1"];
+const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "200..10000", "--jobs", "2"];
 
 /// One of the mistakes that the simulator has to find; each is a build of its own. All are `cargo sim --mutations`.

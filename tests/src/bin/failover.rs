@@ -49,6 +49,9 @@ struct Arguments {
     /// Instead, lets nodes without TLS turn to it one after the other, and then refuse everything else.
     #[arg(long, group = "instead")]
     secure: bool,
+    /// Instead, lets one node grow to several, and moves partitions between them.
+    #[arg(long, group = "instead")]
+    growth: bool,
     /// Fail where a goal is missed: for a machine that does nothing else.
     #[arg(long)]
     strict: bool,
@@ -104,7 +107,7 @@ fn within_network() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<bool, FailoverError> {
     let Arguments { times, loss, chaos, groups, follower, idle, partitions, mishaps, .. } = arguments;
-    let Arguments { steady, upgrade, secure, strict, seed, rate, network, .. } = arguments;
+    let Arguments { steady, upgrade, secure, growth, strict, seed, rate, network, .. } = arguments;
     let judgement = Judgement { format: Format::Text, strict };
     if follower {
         return failover::run_follower(rate, judgement).map(|()| true);
@@ -120,6 +123,9 @@ fn run(arguments: Arguments) -> Result<bool, FailoverError> {
     }
     if let Some(old) = upgrade {
         return failover::run_upgrade(old.as_deref(), rate, judgement).map(|()| true);
+    }
+    if growth {
+        return failover::run_growth(rate, judgement).map(|()| true);
     }
     if secure {
         return failover::run_secure(rate, judgement).map(|()| true);

@@ -92,7 +92,7 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
 }
 
 /// How many times the 99th percentile of `before` that of `during` is: no number, which meets no goal, where nothing was acknowledged.
-fn times(before: &Latencies, during: &Latencies) -> f64 {
+pub(super) fn times(before: &Latencies, during: &Latencies) -> f64 {
     if during.percentile(99).is_zero() { f64::NAN } else { ratio(before, during) }
 }
 

@@ -1,18 +1,20 @@
 //! Clients at work: one that writes at a steady rate, one that reads all there is as it comes, and the history of both.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ringmain_client::blocking::{Client, Consumer, PendingDelivery, Producer};
-use ringmain_client::{ClientError, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start};
+use ringmain_client::{
+    ClientConfig, ClientError, ConsumerConfig, Fetched, GroupConfig, ProduceRecord, ProducerConfig, Start,
+};
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::messages::TIMESTAMP_END;
 
 use super::nodes::Nodes;
 use super::report::Seen;
-use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, wait_for};
+use super::{FailoverError, TOPIC, WHOLE_WITHIN, wait_for};
 use crate::crash::clock::Stopwatch;
 use crate::history::{History, Partition, Value};
 use crate::siege::latencies::Latencies;
@@ -20,6 +22,8 @@ use crate::siege::latencies::Latencies;
 /// Who reads all the time, and who reads everything in the end: the first of those who do, one for each copy.
 const FOLLOWING: u32 = 0;
 pub(super) const WHOLE: u32 = 1;
+/// The members of a group, all together.
+const GROUP: u32 = 100;
 /// How long reading everything may take, a partition, and whoever lacks something may need for it.
 const READ_WITHIN: Duration = Duration::from_secs(120);
 
@@ -29,8 +33,8 @@ struct Shared {
     began: Stopwatch,
     /// Nothing more is to be written.
     is_over: AtomicBool,
-    /// Every record has its outcome, and there will be no more.
-    is_settled: AtomicBool,
+    /// Producers that have records without an outcome, or may write more.
+    unsettled: AtomicU16,
     /// By partition, in microseconds since it began.
     acknowledged: Vec<AtomicU64>,
     longest_gap: AtomicU64,
@@ -46,6 +50,7 @@ type Outstanding = (Value, u64, PendingDelivery);
 pub(super) struct Load {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<Result<(), ClientError>>>,
+    has_group: bool,
 }
 
 impl Load {
@@ -56,30 +61,55 @@ impl Load {
         rate: u32,
         partitions: u32,
     ) -> Result<Self, ClientError> {
+        Self::of_several(nodes, brokers, 1, rate, partitions)
+    }
+
+    /// The same of several producers, each at that rate.
+    pub(super) fn of_several(
+        nodes: &Nodes,
+        brokers: &str,
+        writers: u16,
+        rate: u32,
+        partitions: u32,
+    ) -> Result<Self, ClientError> {
         let shared = Arc::new(Shared {
             began: Stopwatch::start(),
             is_over: AtomicBool::new(false),
-            is_settled: AtomicBool::new(false),
+            unsettled: AtomicU16::new(writers),
             acknowledged: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
             longest_gap: AtomicU64::new(0),
             latencies: Mutex::new(None),
             history: Mutex::new(History::default()),
         });
         let connect = || nodes.connect(brokers);
-        let producer = connect()?.producer(ProducerConfig::default());
-        let consumer = connect()?.consumer(ConsumerConfig::default());
-        let (outstanding, deliveries) = mpsc::channel();
-        let (writing, waiting, reading) = (Arc::clone(&shared), Arc::clone(&shared), Arc::clone(&shared));
-        let threads = vec![
-            std::thread::spawn(move || writing.write(&producer, rate, &outstanding)),
-            std::thread::spawn(move || {
+        let mut threads = Vec::new();
+        for writer in 0..writers {
+            let producer = connect()?.producer(ProducerConfig::default());
+            let (outstanding, deliveries) = mpsc::channel();
+            let (writing, waiting) = (Arc::clone(&shared), Arc::clone(&shared));
+            threads.push(std::thread::spawn(move || writing.write(writer, &producer, rate, &outstanding)));
+            threads.push(std::thread::spawn(move || {
                 waiting.wait(&deliveries);
-                waiting.is_settled.store(true, Ordering::Release);
+                waiting.unsettled.fetch_sub(1, Ordering::Release);
                 Ok(())
-            }),
-            std::thread::spawn(move || reading.follow(&consumer)),
-        ];
-        Ok(Self { shared, threads })
+            }));
+        }
+        let (consumer, reading) = (connect()?.consumer(ConsumerConfig::default()), Arc::clone(&shared));
+        threads.push(std::thread::spawn(move || reading.follow(&consumer)));
+        Ok(Self { shared, threads, has_group: false })
+    }
+
+    /// A group of so many members reads everything, too.
+    pub(super) fn add_group(&mut self, brokers: &str, members: usize) -> std::io::Result<()> {
+        let partitions = self.shared.acknowledged.len() as u32;
+        (0..partitions).for_each(|partition| self.shared.history().handle_assigned(GROUP, partition, 0));
+        self.has_group = true;
+        for _ in 0..members {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let (shared, brokers) = (Arc::clone(&self.shared), brokers.to_owned());
+            self.threads.push(std::thread::spawn(move || runtime.block_on(shared.be_member(&brokers))));
+        }
+        Ok(())
     }
 
     /// Lets it go on for a while.
@@ -149,17 +179,30 @@ impl Load {
         let partitions = self.shared.acknowledged.len() as u32;
         let mut history = self.shared.history();
         (0..partitions).for_each(|partition| history.judge_following(FOLLOWING, partition));
-        for (reader, node) in (WHOLE..).zip(0..NODES) {
+        for partition in (0..partitions).filter(|_| self.has_group) {
+            history.judge_following(GROUP, partition);
+        }
+        let places = nodes.connect(&nodes.brokers())?.describe_replicas(TOPIC)?;
+        let mut readers = vec![WHOLE; partitions as usize];
+        for &node in &nodes.members {
             // A node gives its own copy to whoever asks it.
             let client = nodes.connect(&nodes.broker(node))?.through_one_node();
             let consumer = client.consumer(ConsumerConfig::default());
-            for partition in 0..partitions {
-                read_whole(&client, &consumer, (reader, partition), &mut history)?;
-                if reader == WHOLE {
-                    history.judge_whole(reader, partition);
-                } else {
-                    history.judge_copy(reader, partition);
+            for (partition, reader) in (0..).zip(&mut readers) {
+                if !places.partitions[partition as usize]
+                    .replicas
+                    .iter()
+                    .any(|copy| copy.node.get() as usize == node + 1)
+                {
+                    continue;
                 }
+                read_whole(&client, &consumer, (*reader, partition), &mut history)?;
+                if *reader == WHOLE {
+                    history.judge_whole(*reader, partition);
+                } else {
+                    history.judge_copy(*reader, partition);
+                }
+                *reader += 1;
             }
         }
         nodes.look_for_panics()?;
@@ -194,6 +237,7 @@ impl Shared {
 
     fn write(
         &self,
+        writer: u16,
         producer: &Producer,
         rate: u32,
         outstanding: &mpsc::Sender<Outstanding>,
@@ -207,7 +251,7 @@ impl Shared {
                 std::thread::park_timeout(early);
             }
             let partition = (number % self.acknowledged.len() as u64) as u32;
-            let value = self.history().handle_sent(0, partition);
+            let value = self.history().handle_sent(writer, partition);
             let payload = value.0.to_le_bytes();
             let record =
                 ProduceRecord { partition: Some(PartitionIndex(partition)), ..ProduceRecord::new(&payload) };
@@ -252,19 +296,40 @@ impl Shared {
         }
     }
 
+    /// Whether a reader has all there will ever be, or has had time enough since that was `settled`.
+    fn is_read(&self, reader: u32, settled: &mut Option<Stopwatch>) -> bool {
+        if self.unsettled.load(Ordering::Acquire) > 0 {
+            return false;
+        }
+        let (since, history) = (*settled.get_or_insert_with(Stopwatch::start), self.history());
+        let has_all = (0..self.acknowledged.len() as u32).all(|partition| history.has_all(reader, partition));
+        has_all || since.left_of(READ_WITHIN).is_none()
+    }
+
+    /// Reads its part of what comes, until its group has all.
+    async fn be_member(&self, brokers: &str) -> Result<(), ClientError> {
+        let client = ringmain_client::Client::connect(brokers, ClientConfig::default()).await?;
+        let config = GroupConfig::default().start(Start::Beginning);
+        let mut member = client.subscribe("billing", &[TOPIC], config).await?;
+        let mut settled = None;
+        while !self.is_read(GROUP, &mut settled) {
+            match tokio::time::timeout(Duration::from_millis(100), member.next()).await {
+                Ok(Ok(Fetched::Failed { error, .. }) | Err(error)) => return Err(error),
+                Ok(Ok(fetched)) => note_read(GROUP, &fetched, &mut self.history()),
+                Err(_) => {}
+            }
+        }
+        member.leave().await
+    }
+
     /// Reads what comes, to the end. Where a partition cannot be read for a while, it is tried again from where it was.
     fn follow(&self, consumer: &Consumer) -> Result<(), ClientError> {
         let partitions = self.acknowledged.len() as u32;
         let mut missing: Vec<Partition> = (0..partitions).collect();
         let mut settled = None;
         loop {
-            if self.is_settled.load(Ordering::Acquire) {
-                let since = *settled.get_or_insert_with(Stopwatch::start);
-                let history = self.history();
-                let has_all = (0..partitions).all(|partition| history.has_all(FOLLOWING, partition));
-                if has_all || since.left_of(READ_WITHIN).is_none() {
-                    return Ok(());
-                }
+            if self.is_read(FOLLOWING, &mut settled) {
+                return Ok(());
             }
             missing.retain(|&partition| {
                 let next = self.history().next_of(FOLLOWING, partition).unwrap_or_default();

@@ -21,6 +21,8 @@ use crate::siege::process::Process;
 const SWEEP: &str = r#"for _ in 1 2 3 4 5; do rm -rf -- "$0" && exit; sleep 1; done; exit 1"#;
 /// The environment variable that names a place for the data of runs that fail: it is too much to be kept unasked.
 const KEPT_IN: &str = "FAILOVER_KEEP";
+/// Nodes that a cluster may have had in the end, if it grows.
+const ROOM: usize = 6;
 /// Ports of nodes that have an address of their own.
 const PORTS: [u16; 3] = [7092, 33092, 9092];
 /// Counters of a node that serves with all others: these are 0.
@@ -43,7 +45,7 @@ pub(crate) struct Nodes {
     _sweeper: Option<Sweeper>,
     network: Option<Network>,
     /// For clients, for other nodes, and for Kafka's clients.
-    ports: [[u16; 3]; NODES],
+    ports: [[u16; 3]; ROOM],
     /// For as long as they may be started on them.
     _reserved: Option<LoopbackPorts>,
     pub(super) shards: [u16; NODES],
@@ -51,21 +53,25 @@ pub(crate) struct Nodes {
     pub(super) have_usual_logs: bool,
     /// One of them runs as in a container, on epoll. Otherwise all are alike, for runs that measure.
     pub(super) are_mixed: bool,
-    data: [PathBuf; NODES],
+    data: [PathBuf; ROOM],
     /// Other builds that they run instead of this one.
-    programs: [Option<PathBuf>; NODES],
-    processes: [Option<Child>; NODES],
+    programs: [Option<PathBuf>; ROOM],
+    processes: [Option<Child>; ROOM],
     /// What each is told besides.
-    further: [Vec<String>; NODES],
+    further: [Vec<String>; ROOM],
     /// How clients reach them.
     security: Security,
+    /// Those that are in the cluster now.
+    pub(super) members: Vec<usize>,
+    /// They are told no peers: the first one begins alone, and the others join.
+    pub(super) are_joining: bool,
 }
 
 impl Nodes {
     /// Nodes on the loopback, or with an address each in this network.
     pub(crate) fn new(network: Option<Network>) -> std::io::Result<Self> {
-        let reserved = if network.is_some() { None } else { Some(LoopbackPorts::reserve(3 * NODES as u16)?) };
-        let ports = reserved.as_ref().map_or([PORTS; NODES], |reserved| {
+        let reserved = if network.is_some() { None } else { Some(LoopbackPorts::reserve(3 * ROOM as u16)?) };
+        let ports = reserved.as_ref().map_or([PORTS; ROOM], |reserved| {
             let ports: Vec<u16> = reserved.addresses().map(|address| address.port()).collect();
             core::array::from_fn(|node| [0, 1, 2].map(|port| ports[3 * node + port]))
         });
@@ -89,10 +95,12 @@ impl Nodes {
             have_usual_logs: false,
             are_mixed: true,
             data,
-            programs: [const { None }; NODES],
-            processes: [const { None }; NODES],
-            further: [const { Vec::new() }; NODES],
+            programs: [const { None }; ROOM],
+            processes: [const { None }; ROOM],
+            further: [const { Vec::new() }; ROOM],
             security: Security::default(),
+            members: (0..NODES).collect(),
+            are_joining: false,
         })
     }
 
@@ -151,8 +159,7 @@ impl Nodes {
     }
 
     fn addresses(&self, port: usize) -> String {
-        let addresses: [String; NODES] = core::array::from_fn(|node| self.address(node, port));
-        addresses.join(",")
+        self.members.iter().map(|&node| self.address(node, port)).collect::<Vec<_>>().join(",")
     }
 
     /// Where clients connect, for one node.
@@ -198,12 +205,22 @@ impl Nodes {
             None => Command::new(program),
         };
         command.args(["serve", "--ends-with", &std::process::id().to_string()]);
-        command.args(["--node-id", &(node + 1).to_string(), "--shards", &self.shards[node].to_string()]);
+        command.args([
+            "--node-id",
+            &(node + 1).to_string(),
+            "--shards",
+            &self.shards[node % NODES].to_string(),
+        ]);
         command.arg("--data-dir").arg(&self.data[node]).args(["--memory", "64MiB"]);
         if !self.have_usual_logs {
             command.args(["--log-size", "64MiB"]);
         }
-        command.args(["--native", &self.address(node, 0), "--peers", peers]);
+        command.args(["--native", &self.address(node, 0)]);
+        if self.are_joining {
+            command.args(["--rpc", &self.peer_address(node)]);
+        } else {
+            command.args(["--peers", peers]);
+        }
         command.args(["--kafka", &self.address(node, 2)]);
         command.args(&self.further[node]);
         command.envs(self.programs[node].iter().map(|program| (OTHER_BUILD, program)));
@@ -260,7 +277,7 @@ impl Nodes {
 
     /// What the kernel knows of the nodes that run.
     pub(super) fn processes(&self) -> Vec<Process> {
-        (0..NODES).filter_map(|node| self.process_id(node)).map(Process::of).collect()
+        (0..ROOM).filter_map(|node| self.process_id(node)).map(Process::of).collect()
     }
 
     /// Waits until every node says that nothing is wrong; gives a client of the cluster.
@@ -283,9 +300,14 @@ impl Nodes {
         if is_right { Ok(()) } else { Err(FailoverError::NotWhole(wrong)) }
     }
 
+    /// Those that have ever run.
+    fn started(&self) -> Vec<usize> {
+        (0..ROOM).filter(|&node| self.log(node).exists()).collect()
+    }
+
     /// Nothing in a node may panic, also where the node goes on, or was about to stop.
     pub(super) fn look_for_panics(&self) -> Result<(), FailoverError> {
-        for node in 0..NODES {
+        for node in self.started() {
             let log = std::fs::read(self.log(node))?;
             let log = String::from_utf8_lossy(&log);
             if let Some(line) = log.lines().find(|line| line.contains("panicked at")) {
@@ -301,7 +323,7 @@ impl Nodes {
     }
 
     fn what_is_wrong(&self, counters: &[&str]) -> Option<String> {
-        (0..NODES).find_map(|node| what_is_wrong(self.connect(&self.broker(node)), counters))
+        self.members.iter().find_map(|&node| what_is_wrong(self.connect(&self.broker(node)), counters))
     }
 
     /// The node that leads a partition.
@@ -316,7 +338,7 @@ impl Nodes {
         wait_for(limit, || {
             let partitions = client.describe_topic(topic).map(|topic| topic.partitions).unwrap_or_default();
             let node = partitions.get(partition).map(|partition| partition.leader.get() as usize);
-            leader = node.and_then(|node| node.checked_sub(1)).filter(|&node| node < NODES);
+            leader = node.and_then(|node| node.checked_sub(1)).filter(|node| self.members.contains(node));
             leader.is_some()
         });
         leader.ok_or_else(|| FailoverError::NotWhole(format!("nobody leads {topic}")))
@@ -347,7 +369,7 @@ impl Nodes {
     fn keep_data(&mut self, place: &Path) -> std::io::Result<PathBuf> {
         let kept = place.join(format!("failover-{}", std::process::id()));
         std::fs::create_dir_all(&kept)?;
-        for node in 0..NODES {
+        for node in 0..ROOM {
             self.kill(node)?;
             if !self.data[node].exists() {
                 continue;
@@ -366,8 +388,8 @@ impl Nodes {
     pub(crate) fn keep_logs(&self) -> std::io::Result<PathBuf> {
         let kept = std::env::temp_dir().join(format!("failover-{}", std::process::id()));
         std::fs::create_dir_all(&kept)?;
-        for node in 1..=NODES {
-            let name = format!("node-{node}.log");
+        for node in self.started() {
+            let name = format!("node-{}.log", node + 1);
             std::fs::copy(self.place.path().join(&name), kept.join(&name))?;
         }
         Ok(kept)
@@ -376,7 +398,7 @@ impl Nodes {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        for node in 0..NODES {
+        for node in 0..ROOM {
             // Whatever became of it, it is not needed any more.
             let _ = self.kill(node);
         }

@@ -30,6 +30,8 @@ const SOURCES: &[&str] = &[
 
 /// The folder of mutations that only a cluster notices, and the word for `sim`.
 const CLUSTER: &str = "cluster";
+/// The same of those that only a cluster notices whose nodes and copies come and go.
+const GROWTH: &str = "growth";
 /// Seeds within which a mutant has to be caught, unless somebody says how many.
 const SEEDS_MAX: u64 = 10_000;
 /// The same of clusters, each of which takes as long as many single nodes.
@@ -48,7 +50,7 @@ pub struct MutantSeeds {
     pub jobs: u64,
 }
 
-/// Builds every mutant, or those of these names, and runs its seeds until one fails; `cluster` names all that are about clusters.
+/// Builds every mutant, or those of these names, and runs its seeds until one fails; `cluster` and `growth` name all of these folders.
 /// Prints which seed that was, and in the end which mutants no seed has found; says whether all were caught.
 #[must_use]
 pub fn run_all(names: &[String], seeds: MutantSeeds) -> bool {
@@ -88,8 +90,9 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
 
 /// The patches with these names, or all of them; an error for a name that none has.
 fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, String> {
-    let is_called =
-        |patch: &Path, name: &str| name_of(patch) == name || name == CLUSTER && is_of_cluster(patch);
+    let is_called = |patch: &Path, name: &str| {
+        name_of(patch) == name || [CLUSTER, GROWTH].contains(&name) && is_in(patch, name)
+    };
     if let Some(name) = names.iter().find(|name| !patches.iter().any(|patch| is_called(patch, name))) {
         return Err(format!("there is no {name}.patch in tests/sim/mutations"));
     }
@@ -99,7 +102,11 @@ fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, S
 
 /// Whether only a cluster notices a mutation.
 fn is_of_cluster(patch: &Path) -> bool {
-    patch.parent().is_some_and(|folder| folder.ends_with(CLUSTER))
+    is_in(patch, CLUSTER) || is_in(patch, GROWTH)
+}
+
+fn is_in(patch: &Path, folder: &str) -> bool {
+    patch.parent().is_some_and(|parent| parent.ends_with(folder))
 }
 
 fn workspace() -> io::Result<PathBuf> {
@@ -111,6 +118,7 @@ fn patches(workspace: &Path) -> io::Result<Vec<PathBuf>> {
     let folder = workspace.join("tests/sim/mutations");
     let mut patches = patches_in(&folder)?;
     patches.extend(patches_in(&folder.join(CLUSTER))?);
+    patches.extend(patches_in(&folder.join(GROWTH))?);
     Ok(patches)
 }
 
@@ -147,6 +155,7 @@ fn words(
         let count = count.unwrap_or(SEEDS_MAX);
         vec!["--seeds".to_owned(), count.to_string(), "--from".to_owned(), from.to_string()]
     };
+    words.extend((scenario.is_none() && is_in(patch, GROWTH)).then(|| "--growth".to_owned()));
     words.extend(["--jobs".to_owned(), jobs.to_string()]);
     words
 }

@@ -89,6 +89,13 @@ impl Agreement {
         reigns.filter(|reign| reign.node == node).for_each(|reign| reign.is_over = true);
     }
 
+    /// Copies that have left a node: the next one there begins with nothing. Says whether there are any.
+    pub(super) fn forget_copies(&mut self, node: usize, is_gone: impl Fn(PartitionId) -> bool) -> bool {
+        let (before, leaving) = (self.copies.len(), &self.leaving);
+        self.copies.retain(|&(of, id), _| of != node || !is_gone(id) || leaving.contains(&id.topic));
+        self.copies.len() < before
+    }
+
     /// A topic is about to be deleted. A node that learns that late may begin it anew before.
     pub(super) fn let_go(&mut self, topic: TopicId) {
         self.leaving.insert(topic);
@@ -104,6 +111,10 @@ impl Agreement {
     /// Looks at the copies that a shard of a node has, after its turn. One that is damaged promises nothing: it begins anew where the
     /// log of another one starts, and shows less for a while.
     pub(super) fn watch(&mut self, node: usize, store: &Store, met: &mut Vec<Met>) -> Step {
+        for only in store.partitions().filter(|partition| !partition.is_replicated()) {
+            let log = self.logs.entry(only.id()).or_default();
+            log.start = log.start.max(only.log_start());
+        }
         let is_watched = |partition: &&Partition| partition.is_replicated() && !partition.is_damaged();
         let mut copies = store.partitions().filter(is_watched);
         copies.try_for_each(|copy| self.watch_copy(node, copy, met))

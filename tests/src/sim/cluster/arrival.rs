@@ -3,12 +3,12 @@
 use bytes::{Bytes, BytesMut};
 use ringmain_shard::computation::{ComputationToken, Outcome, Uncomputed};
 use ringmain_shard::effect::{DialToken, FileToken};
-use ringmain_shard::event::{ConnectionId, DialError, FileError, FileOutcome, Listener};
+use ringmain_shard::event::{ConnectionId, DialError, Ends, FileError, FileOutcome, Listener};
 
 /// Something that waits for a shard's next turn.
 #[derive(Debug)]
 pub(super) enum Arrival {
-    Accepted { connection: ConnectionId, listener: Listener },
+    Accepted { connection: ConnectionId, listener: Listener, ends: Option<Ends> },
     Connected { dial: DialToken, connection: ConnectionId },
     Failed { dial: DialToken, error: DialError },
     Received { connection: ConnectionId, bytes: Bytes, into: Option<BytesMut> },

@@ -13,6 +13,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest, TIMESTAMP_END};
 
+use super::joining::APPLICANTS;
 use super::node::WALL_BEGINS;
 use super::plan::Fault;
 use super::topics::{OPERATOR, partition_of, place_of};
@@ -35,7 +36,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Client {
-    core: ClientCore,
+    pub(super) core: ClientCore,
     producer: ProducerKey,
     consumer: ConsumerKey,
     /// Partitions that it reads.
@@ -378,6 +379,9 @@ impl World {
     }
 
     pub(super) fn client_connected(&mut self, index: usize, name: ConnectionId, wire: u64) {
+        if index >= APPLICANTS {
+            return self.applicant_connected(index - APPLICANTS, wire);
+        }
         let now = Duration::from_nanos(self.now);
         self.clients[index].wires.insert(name, wire);
         self.clients[index].core.handle_connected(now, name);
@@ -385,23 +389,35 @@ impl World {
     }
 
     pub(super) fn client_refused(&mut self, index: usize, name: ConnectionId) {
+        if index >= APPLICANTS {
+            return;
+        }
         let now = Duration::from_nanos(self.now);
         self.clients[index].core.handle_connect_failed(now, name, "refused".to_owned());
         self.wake_client(index, MICROSECOND);
     }
 
     pub(super) fn client_sent(&mut self, index: usize, name: ConnectionId) {
+        if index >= APPLICANTS {
+            return;
+        }
         self.clients[index].core.handle_sent(name);
         self.wake_client(index, MICROSECOND);
     }
 
     pub(super) fn client_received(&mut self, index: usize, name: ConnectionId, bytes: &[u8]) {
+        if index >= APPLICANTS {
+            return self.applicant_received(index - APPLICANTS, bytes);
+        }
         let now = Duration::from_nanos(self.now);
         self.clients[index].core.handle_received(now, name, bytes);
         self.wake_client(index, MICROSECOND);
     }
 
     pub(super) fn client_closed(&mut self, index: usize, name: ConnectionId) {
+        if index >= APPLICANTS {
+            return;
+        }
         let now = Duration::from_nanos(self.now);
         if self.clients[index].wires.remove(&name).is_some() {
             self.clients[index].core.handle_closed(now, name, "closed".to_owned());

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tracing_subscriber::filter::LevelFilter;
 
 use super::scenarios::{SCENARIOS, Scenario};
-use super::{ClusterOutcome, run, run_scenario, wanted};
+use super::{ClusterOutcome, growth, run, run_growing, run_scenario, wanted};
 
 #[derive(Debug)]
 struct Arguments {
@@ -18,6 +18,8 @@ struct Arguments {
     jobs: u64,
     /// Goes on behind a seed that fails.
     goes_on: bool,
+    /// Nodes and copies come and go.
+    grows: bool,
 }
 
 /// What many seeds came to.
@@ -38,7 +40,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     let mut total = run_many(&arguments);
     let Arguments { seeds, scenario, .. } = &arguments;
     let number = seeds.end - seeds.start;
-    if scenario.is_none() && number > 1 {
+    if scenario.is_none() && number > 1 && !arguments.grows {
         // What was never met is told as well.
         for (what, _) in wanted() {
             total.met.entry(what).or_default();
@@ -58,7 +60,11 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     if !total.failed.is_empty() {
         return Some(ExitCode::FAILURE);
     }
-    let missed = missed(number, &total.met);
+    let missed = if arguments.grows {
+        growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
+    } else {
+        missed(number, &total.met)
+    };
     if scenario.is_none() && !missed.is_empty() {
         println!("never met: {}", missed.join(", "));
         return Some(ExitCode::FAILURE);
@@ -74,7 +80,7 @@ fn missed(seeds: u64, met: &BTreeMap<&'static str, u64>) -> Vec<&'static str> {
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
-    let mut arguments = Arguments { seeds: 0..0, scenario: None, jobs: 1, goes_on: false };
+    let mut arguments = Arguments { seeds: 0..0, scenario: None, jobs: 1, goes_on: false, grows: false };
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => {
@@ -87,6 +93,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
                 arguments.scenario = Some(SCENARIOS.iter().find(|scenario| scenario.name == name)?);
             }
             "--jobs" => arguments.jobs = words.next()?.parse().ok()?,
+            "--growth" => arguments.grows = true,
             "--all" => arguments.goes_on = true,
             seed => {
                 let seed = seed.parse().ok()?;
@@ -108,8 +115,11 @@ fn run_many(arguments: &Arguments) -> Total {
                     if seed >= arguments.seeds.end {
                         return;
                     }
-                    let outcome =
-                        arguments.scenario.map_or_else(|| run(seed), |scene| run_scenario(scene, seed));
+                    let outcome = match arguments.scenario {
+                        Some(scenario) => run_scenario(scenario, seed),
+                        None if arguments.grows => run_growing(seed),
+                        None => run(seed),
+                    };
                     let mut total = total.lock().expect("no thread panics with the totals in hand");
                     total.acknowledged += outcome.acknowledged;
                     for (&what, &count) in &outcome.met {

@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::NODES;
+use super::NODES_MAX;
 
 /// Of each node.
 static CONFIGS: LazyLock<Vec<TlsConfig>> = LazyLock::new(make);
@@ -47,7 +47,7 @@ fn make() -> Vec<TlsConfig> {
         let certificate = parameters.signed_by(&key, &issuer).expect("it is whole");
         config(&trusted, certificate.der(), &key)
     };
-    (1..=NODES).map(make).collect()
+    (1..=NODES_MAX).map(make).collect()
 }
 
 fn config(trusted: &Arc<RootCertStore>, certificate: &CertificateDer<'static>, key: &KeyPair) -> TlsConfig {

@@ -1,7 +1,7 @@
 //! How things go wrong, and how all is put right again.
 
 use super::plan::Fault;
-use super::{HEALED_WITHIN, NODES, OUTDATED_FOR, Phase, SimEvent, World};
+use super::{HEALED_WITHIN, NODES, NODES_MAX, OUTDATED_FOR, Phase, SimEvent, World};
 use crate::history::Value;
 use crate::sim::disk::Disk;
 use crate::sim::log_image::{LogImage, oldest_needed_generation};
@@ -23,8 +23,9 @@ impl World {
             return;
         }
         let fault = *self.random.pick(&self.plan.faults);
-        let node = self.random.below(NODES as u64) as usize;
-        let other = (node + 1 + self.random.below(NODES as u64 - 1) as usize) % NODES;
+        let nodes = self.nodes.len();
+        let node = self.random.below(nodes as u64) as usize;
+        let other = (node + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
         let time = self.random.between(20, 3_000) * MILLISECOND;
         if !self.is_deceived() {
             self.strike(fault, node, other, time);
@@ -36,12 +37,12 @@ impl World {
     /// Lets something go wrong with a node, or between it and another one, for a while.
     pub(super) fn strike(&mut self, fault: Fault, node: usize, other: usize, time: u64) {
         self.tell(fault.name(), [node as u64 + 1, other as u64 + 1, time / MILLISECOND]);
-        let until = self.now + time;
+        let (until, nodes) = (self.now + time, self.nodes.len());
         match fault {
             Fault::Kill => self.end(node, Ending::Process, time),
-            Fault::KillAll => (0..NODES).for_each(|node| self.end(node, Ending::Process, time)),
+            Fault::KillAll => (0..nodes).for_each(|node| self.end(node, Ending::Process, time)),
             Fault::PowerLoss => self.end(node, Ending::Power, time),
-            Fault::PowerLossEverywhere => (0..NODES).for_each(|node| self.end(node, Ending::Power, time)),
+            Fault::PowerLossEverywhere => (0..nodes).for_each(|node| self.end(node, Ending::Power, time)),
             Fault::Stop => self.stop(node, time),
             Fault::ReplaceDisk => self.replace_disk(node, time),
             Fault::RotInLog => self.rot_in_log(node, time),
@@ -55,14 +56,15 @@ impl World {
                 }
             }
             Fault::Isolate => {
-                (0..NODES).filter(|other| *other != node).for_each(|other| self.sever(node, other, until));
+                (0..nodes).filter(|other| *other != node).for_each(|other| self.sever(node, other, until));
             }
             Fault::CutOneWay => {
                 self.severed.insert((node, other), until);
             }
             Fault::CutBetween => self.sever(node, other, until),
             Fault::CutFromClients => {
-                (NODES..NODES + self.clients.len()).for_each(|client| self.sever(node, client, until));
+                (NODES_MAX..NODES_MAX + self.clients.len())
+                    .for_each(|client| self.sever(node, client, until));
             }
             Fault::BreakConnection => {
                 let wires: Vec<u64> = self.wires.keys().copied().collect();
@@ -89,6 +91,9 @@ impl World {
     /// Whether the disk of a node may lose something: once a run at most, and only while the others hold all that was acknowledged: they
     /// vote.
     pub(super) fn may_lose(&self, node: usize) -> bool {
+        if self.plan.growth.is_some() {
+            return !self.has_lost && self.plan.keeps_three() && self.others_suffice(node);
+        }
         let mut others = (0..NODES).filter(|other| *other != node);
         !self.has_lost && others.all(|other| self.nodes[other].has_voters(NODES))
     }
@@ -133,7 +138,7 @@ impl World {
         self.asks_from = self.now + if was_cut { OUTDATED_FOR } else { 0 };
         self.severed.clear();
         self.healed_from = Value(self.history.sent());
-        for node in 0..NODES {
+        for node in 0..self.nodes.len() {
             let found = &mut self.nodes[node];
             found.paused_until = self.now;
             found.shards.iter_mut().for_each(|shard| shard.paused_until = 0);

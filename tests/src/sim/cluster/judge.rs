@@ -110,11 +110,10 @@ pub(super) fn records_copied(nodes: &[Node]) -> u64 {
     copies.map(|(_, copy)| copy.high_watermark().get().cast_unsigned()).sum()
 }
 
-/// What keeps the copies of all topics from being equal, if anything.
-pub(super) fn difference(nodes: &[Node]) -> Option<String> {
+/// What keeps the copies of all topics from being equal, if anything; each partition has at least so many.
+pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
     let Some(all) = partitions_of_all(nodes) else { return Some("no node knows the topic".to_owned()) };
-    // What has rotted on a node that runs is filled again.
-    let running = nodes.iter().filter(|node| !node.is_given_up).count();
+
     for id in all.into_iter().chain([PartitionId::METADATA]) {
         let marks: Vec<(Offset, Position)> = copies_of(nodes, id)
             .map(|(_, copy)| (copy.high_watermark(), copy.shape().end_position()))
@@ -122,7 +121,7 @@ pub(super) fn difference(nodes: &[Node]) -> Option<String> {
         // What was taken in a turn is nowhere to be read before it leaves for the log.
         let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.is_gathering());
         let is_equal = is_at_rest && marks.iter().all(|mark| *mark == marks[0] && mark.0 == mark.1.offset);
-        if marks.len() < running || !is_equal {
+        if marks.len() < copies || !is_equal {
             return Some(format!("the copies of {id} have high watermark and end at {marks:?}"));
         }
         let voters: Vec<_> = copies_of(nodes, id).map(|(_, copy)| copy.voters()).collect();

@@ -5,7 +5,7 @@
 //! to become equal again, with everything that was acknowledged. Reading order: `plan` (what may go wrong), this file (what happens
 //! when), `faults`, `older`, `node` (processes and their turns), `files`, `wires` (the network), `clients`. `agreement` watches what nodes
 //! commit while they do; in the end `judge` compares their copies, and the [history](crate::history) is judged. In some runs `topics` come
-//! and go. `scenarios` are known ways in which others lost data.
+//! and go, and with `growth` nodes and copies do. `scenarios` are known ways in which others lost data.
 
 mod agreement;
 mod arrival;
@@ -14,11 +14,14 @@ pub mod command;
 mod encryption;
 mod faults;
 mod files;
+mod growth;
+mod joining;
 mod judge;
 mod node;
 mod older;
 mod plan;
 pub mod scenarios;
+mod shards;
 mod topics;
 mod wires;
 
@@ -46,6 +49,8 @@ use crate::history::{History, Partition, Value};
 
 /// Nodes of the cluster.
 const NODES: usize = 3;
+/// As many as one has that grows.
+const NODES_MAX: usize = 5;
 /// Programs that use it in every run; the last one reads.
 const CLIENTS: usize = 3;
 /// Nodes find each other and a topic is made before anything goes wrong.
@@ -104,6 +109,12 @@ enum SimEvent {
     Fault,
     /// The copy of a disk is looked at, or takes its place.
     PutBack,
+    /// A further node is started for the first time.
+    Birth { node: usize },
+    /// It asks to be a member.
+    Apply { node: usize },
+    /// The operator wants the cluster to change.
+    Change,
     /// The scenario goes on.
     Scene { number: usize },
     /// Nothing goes wrong any more.
@@ -160,6 +171,7 @@ struct World {
     clients: Vec<Client>,
     /// Those that come and go.
     topics: Vec<Fate>,
+    changes: growth::Changes,
     history: History,
     agreement: Agreement,
     /// Partitions are asked where they end from then on.
@@ -188,6 +200,12 @@ struct World {
 #[must_use]
 pub fn run(seed: u64) -> ClusterOutcome {
     finish(World::new(seed, None))
+}
+
+/// The same of a cluster whose nodes and copies come and go.
+#[must_use]
+pub fn run_growing(seed: u64) -> ClusterOutcome {
+    finish(World::of_kind(seed, None, true))
 }
 
 /// Runs a scenario with a seed for all that it leaves open.
@@ -235,17 +253,26 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
 
 impl World {
     fn new(seed: u64, scenario: Option<&'static Scenario>) -> Self {
+        Self::of_kind(seed, scenario, false)
+    }
+
+    fn of_kind(seed: u64, scenario: Option<&'static Scenario>, grows: bool) -> Self {
         let mut topics = Random::new(seed, 0x70b1_c500_0005);
         let mut plan = Plan::draw(&mut Random::new(seed, 0x91a4_0000_0004), &mut topics);
         if scenario.is_some() {
             plan.calm();
         }
         plan.encrypts = Random::new(seed, 0x715_0006).chance(250);
+        if grows {
+            plan.let_grow(&mut Random::new(seed, 0x940_0007));
+        }
         let mut random = Random::new(seed, 0xc105_7e12);
-        let nodes = (0..NODES).map(|_| Node::draw(&mut random, &plan)).collect();
+        let nodes = (0..plan.growth.map_or(NODES, |growth| growth.nodes))
+            .map(|_| Node::draw(&mut random, &plan))
+            .collect();
         let mut clients: Vec<Client> =
             (0..CLIENTS).map(|index| Client::new(index, random.number())).collect();
-        if plan.topics_pass {
+        if plan.topics_pass || grows {
             clients.push(Client::new(OPERATOR, topics.number()));
         }
         Self {
@@ -262,6 +289,7 @@ impl World {
             severed: BTreeMap::new(),
             clients,
             topics: Vec::new(),
+            changes: growth::Changes::default(),
             history: History::default(),
             agreement: Agreement::default(),
             asks_from: u64::MAX,
@@ -288,7 +316,10 @@ impl World {
     }
 
     fn begin(&mut self) {
-        for node in 0..NODES {
+        if let Some(growth) = self.plan.growth {
+            self.begin_growth(growth);
+        }
+        for node in 0..self.plan.founders() {
             let delay = self.random.below(300) * MILLISECOND;
             self.after(delay, SimEvent::Boot { node });
         }
@@ -349,6 +380,9 @@ impl World {
             SimEvent::Wake { client } => return self.wake(client),
             SimEvent::Wish { client } => return self.wish(client),
             SimEvent::Fault => self.fault(),
+            SimEvent::Birth { node } => self.birth(node),
+            SimEvent::Apply { node } => self.ask_to_join(node),
+            SimEvent::Change => self.change(),
             SimEvent::PutBack => self.put_back_if_noticed(),
             SimEvent::Scene { number } => self.play(number),
             SimEvent::Heal => self.heal(),
@@ -363,6 +397,7 @@ impl World {
 
     /// Whether all is well again; then somebody reads all there is, and it is judged.
     fn look(&mut self) -> Step {
+        self.clear_away();
         let (until, left) = match self.phase {
             Phase::Healing { until } => (until, self.what_is_left()),
             Phase::Reading { until } => (until, self.what_is_unread()),
@@ -406,13 +441,19 @@ impl World {
             return Some(format!("node {} is down", node + 1));
         }
         if let Some(client) = self.clients.iter().position(|client| !client.is_drained()) {
-            let differs = judge::difference(&self.nodes).unwrap_or_default();
+            let differs = self.what_is_under_way().or_else(|| self.difference()).unwrap_or_default();
             return Some(format!("client {client} has records without an outcome; {differs}"));
         }
         if let Some(partition) = (0..self.plan.partitions).find(|partition| !self.takes.contains(partition)) {
-            return Some(format!("partition {partition} takes no records"));
+            return Some(format!("partition {partition} takes no records; {:?}", self.what_is_under_way()));
         }
-        self.what_topics_lack().or_else(|| judge::difference(&self.nodes))
+        self.what_topics_lack().or_else(|| self.what_is_under_way()).or_else(|| self.difference())
+    }
+
+    fn difference(&self) -> Option<String> {
+        // What has rotted on a node that runs is filled again. Where copies move, it is seen apart that each is there.
+        let running = self.nodes.iter().filter(|node| !node.is_given_up).count();
+        judge::difference(&self.nodes, if self.plan.growth.is_some() { 1 } else { running })
     }
 }
 

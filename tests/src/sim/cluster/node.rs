@@ -2,31 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ringmain::boot::{BootOptions, Booted, Entropy, boot};
+use ringmain::boot::{BootOptions, Entropy, boot};
+use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
-use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
-use ringmain::peer::{Introduction, Links, PeerAddress};
 use ringmain_shard::compaction::{Compacted, CompactionNews, Obstacle};
 use ringmain_shard::effect::{Effect, Effects, FileId, StopReason};
 use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
 use ringmain_shard::host::Host;
 use ringmain_shard::inspection::{Inspected, Unsound};
 use ringmain_shard::partition::Partition;
-use ringmain_shard::store::StoreConfig;
+
 use ringmain_shard::time::{Mono, Now};
 use ringmain_shard::tls::TlsHost;
-use ringmain_wal::commit::GroupCommitConfig;
-use ringmain_wal::group::{LogId, LogSalt};
+
+use ringmain_wal::group::LogSalt;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
-use ringmain_wire::native::messages::ShardEndpoint;
 
 use super::agreement::Met;
 use super::arrival::Arrival;
 use super::faults::Ending;
 use super::files::{Trouble, Work};
+use super::joining::Standing;
 use super::plan::{MEMORY_BYTES, Plan};
+use super::shards;
 use super::wires::{Dial, Who, find, nanoseconds};
-use super::{NODES, SimEvent, Step, World, encryption, stuck};
+use super::{SimEvent, Step, World, stuck};
 use crate::sim::checker::Violation;
 use crate::sim::directory::SimDirectory;
 use crate::sim::disk::{Disk, Inode};
@@ -35,9 +35,9 @@ use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
 /// Where clients find a node, and behind it each shard.
 const CLIENT_PORT: u16 = 7092;
-const SHARD_PORT: u16 = 7100;
+pub(super) const SHARD_PORT: u16 = 7100;
 /// Where other nodes find its first shard.
-const PEER_PORT: u16 = 33092;
+pub(super) const PEER_PORT: u16 = 33092;
 /// Wall clocks at the start, in milliseconds.
 pub(super) const WALL_BEGINS: i64 = 1_700_000_000_000;
 /// A node that was asked to stop is killed after that.
@@ -64,6 +64,8 @@ pub(super) struct Node {
     pub(super) is_on_older_copy: bool,
     /// It does not start any more, and says why.
     pub(super) is_given_up: bool,
+    /// How it gets into the cluster.
+    pub(super) standing: Standing,
     /// It was asked to stop, and is started again after so long.
     stopping: Option<u64>,
     peer_ports: Vec<u16>,
@@ -94,6 +96,23 @@ pub(super) struct Shard {
 }
 
 impl Shard {
+    /// One of so many.
+    pub(super) fn new(host: TlsHost<ShardHost>, shards: u16) -> Self {
+        Self {
+            host,
+            arrivals: VecDeque::new(),
+            mail: (0..shards).map(|_| VecDeque::new()).collect(),
+            paused_until: 0,
+            accepts: true,
+            has_stopped: false,
+            files: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            named: 0,
+            turn: None,
+            turns: 0,
+        }
+    }
+
     /// A name for an end of a wire.
     pub(super) fn name(&mut self, wire: u64, end: usize) -> ConnectionId {
         self.named += 1;
@@ -137,6 +156,7 @@ impl Node {
             is_rotten: false,
             is_on_older_copy: false,
             is_given_up: false,
+            standing: Standing::Founder,
             stopping: None,
             peer_ports: Vec::new(),
             works: BTreeMap::new(),
@@ -198,12 +218,14 @@ impl World {
             return Ok(());
         }
         let drawn = self.random.between(1, 3) as u16;
-        let shards = if self.plan.shards_vary { drawn } else { self.plan.shards[node] };
-        let entropy = Entropy {
+        let shards =
+            if self.plan.shards_vary { drawn } else { self.plan.shards[node % self.plan.shards.len()] };
+        let mut entropy = Entropy {
             cluster_id: self.random.bytes(),
             disk_id: self.random.bytes(),
             salt: LogSalt(self.random.number()),
         };
+        let Some(admission) = self.admission(node, &mut entropy.disk_id) else { return Ok(()) };
         let id = NodeId(node as u32 + 1);
         let found = &mut self.nodes[node];
         found.is_off = false;
@@ -232,6 +254,9 @@ impl World {
             }
             Err(error) => return Err(stuck(format!("node {id} does not start: {error}"))),
         };
+        if admission.is_none() && self.has_to_ask_again(node, &booted) {
+            return Ok(());
+        }
         let (generation, salt) = (booted.superblock.generation, booted.superblock.log_salt);
         self.tell("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
         let seed = self.random.number();
@@ -241,7 +266,7 @@ impl World {
         found.peer_ports =
             (0..shards).map(|shard| if shard == 0 { PEER_PORT } else { free + shard }).collect();
         let ports = found.peer_ports.clone();
-        found.shards = make_shards(booted, id, shards, seed, &ports, &self.plan);
+        found.shards = shards::make(booted, admission, seed, &ports, &self.plan);
         let now = found.clocks(self.now);
         found.shards.iter_mut().for_each(|shard| shard.host.begin(now));
         (0..shards).for_each(|shard| self.wake_shard(node, shard));
@@ -312,86 +337,6 @@ impl World {
         }
         Ok(())
     }
-}
-
-fn make_shards(
-    booted: Booted,
-    node: NodeId,
-    shards: u16,
-    seed: u64,
-    ports: &[u16],
-    plan: &Plan,
-) -> Vec<Shard> {
-    let leader_epoch = booted.leader_epoch();
-    let Booted { superblock, catalog, partitions, damaged, former_logs, former_ends, .. } = booted;
-    let endpoints: Vec<ShardEndpoint> =
-        (0..shards).map(|shard| ShardEndpoint { shard: ShardId(shard), port: SHARD_PORT + shard }).collect();
-    let peer =
-        |number: u32| PeerAddress { node: NodeId(number), host: format!("node-{number}"), port: PEER_PORT };
-    let peers: Vec<PeerAddress> = (1..=NODES as u32).map(peer).collect();
-    let mut former_logs = Some(former_logs);
-    let mut made = Vec::new();
-    for (shard, partitions) in (0..shards).zip(partitions) {
-        let identity = Identity {
-            cluster_id: superblock.cluster_id,
-            node,
-            shard: ShardId(shard),
-            shards,
-            endpoints: endpoints.clone(),
-            frame_bytes_max: 1 << 20,
-            seed,
-        };
-        let commit = GroupCommitConfig {
-            group_bytes_max: 64 << 10,
-            entry_bytes_max: 192 << 10,
-            chunk_bytes: 128 << 10,
-            first_file_bytes: 128 << 10,
-            file_bytes: 256 << 10,
-            log_bytes_max: plan.log_bytes_max,
-            ..GroupCommitConfig::new(superblock.generation, LogId(shard), superblock.log_salt)
-        };
-        let store = StoreConfig {
-            commit,
-            leader_epoch,
-            tail_bytes_max: MEMORY_BYTES,
-            gathered_bytes_max: 1 << 20,
-            settle: plan.settle.clone(),
-            upkeep: plan.upkeep(),
-        };
-        let host = ShardHost::new(HostConfig {
-            identity,
-            store,
-            lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
-            catalog: catalog.clone(),
-            partitions,
-            damaged: damaged.clone(),
-            former_logs: former_logs.take(),
-        });
-        let this = Introduction {
-            cluster: None,
-            node,
-            disk: superblock.disk_id,
-            generation: superblock.generation.0,
-            shard: ShardId(shard),
-            ports: ports.to_vec(),
-            software: "simulated".to_owned(),
-        };
-        let host = host.linked(Links::new(this, peers.clone())).with_former_ends(former_ends.clone());
-        made.push(Shard {
-            host: TlsHost::new(host, encryption::of(node, plan.encrypts)),
-            arrivals: VecDeque::new(),
-            mail: (0..shards).map(|_| VecDeque::new()).collect(),
-            paused_until: 0,
-            accepts: true,
-            has_stopped: false,
-            files: BTreeMap::new(),
-            connections: BTreeMap::new(),
-            named: 0,
-            turn: None,
-            turns: 0,
-        });
-    }
-    made
 }
 
 // Turns.
@@ -475,6 +420,12 @@ impl World {
 
     fn watch(&mut self, node: usize, place: usize) -> Step {
         let mut met = Vec::new();
+        if self.plan.growth.is_some() {
+            let stores = || self.nodes[node].shards.iter().map(|shard| shard.host.inner().store());
+            if self.agreement.forget_copies(node, |id| stores().all(|store| store.partition(id).is_none())) {
+                self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
+            }
+        }
         let watched =
             self.agreement.watch(node, self.nodes[node].shards[place].host.inner().store(), &mut met);
         for met in met {
@@ -495,8 +446,8 @@ impl World {
         let wire_of =
             |world: &Self, connection| world.nodes[node].shards[place].connections.get(&connection).copied();
         let event = match arrival {
-            Arrival::Accepted { connection, listener } => {
-                Event::Accepted { connection, listener, ends: None, encryption: None }
+            Arrival::Accepted { connection, listener, ends } => {
+                Event::Accepted { connection, listener, ends, encryption: None }
             }
             Arrival::Connected { dial, connection } => {
                 Event::Connected { dial, connection, encryption: None }

@@ -6,6 +6,7 @@ use ringmain_shard::store::UpkeepConfig;
 use ringmain_shard::store::settle::SettleConfig;
 
 use super::NODES;
+use super::growth::Growth;
 use crate::sim::plan::draw_settling;
 use crate::sim::random::Random;
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
@@ -144,6 +145,8 @@ pub(super) struct Plan {
     pub(super) in_sync_min: u64,
     /// Other topics come and go.
     pub(super) topics_pass: bool,
+    /// Nodes and copies do.
+    pub(super) growth: Option<Growth>,
 }
 
 impl Plan {
@@ -181,7 +184,18 @@ impl Plan {
             retention_bytes: (!retains_all).then(|| *random.pick(&[1, 4 << 10, 64 << 10])),
             in_sync_min: *topics.pick(&[1, 1, 2]),
             topics_pass: topics.chance(300),
+            growth: None,
         }
+    }
+
+    /// Nodes that begin the cluster together.
+    pub(super) fn founders(&self) -> usize {
+        self.growth.map_or(NODES, |growth| growth.founders)
+    }
+
+    /// Whether every partition has three copies or more all the time.
+    pub(super) fn keeps_three(&self) -> bool {
+        self.growth.is_none_or(|growth| growth.keeps_three)
     }
 
     /// Retention is looked for often where there is something to be let go.

@@ -60,7 +60,7 @@ pub(super) fn partition_of(topic: &str, index: PartitionIndex) -> Partition {
 impl World {
     /// The operator wants something.
     pub(super) fn administer(&mut self) {
-        if !self.is_active() {
+        if !self.is_active() || !self.plan.topics_pass {
             return;
         }
         let there: Vec<(usize, TopicId)> = self.topics_there().collect();
@@ -75,7 +75,7 @@ impl World {
 
     fn change_topics(&mut self, there: &[(usize, TopicId)]) {
         let may_create = self.topics.len() < TOPICS_MAX;
-        if self.random.chance(250) {
+        if self.random.chance(250) && self.plan.keeps_three() {
             let value = self.random.between(1, 2).to_string();
             let set = vec![ConfigEntry { key: "min.insync.replicas".to_owned(), value }];
             let request = AlterTopicRequest { name: TOPIC.to_owned(), set, unset: Vec::new() };

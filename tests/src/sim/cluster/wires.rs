@@ -2,14 +2,16 @@
 
 use core::time::Duration;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId as ClientConnection;
 use ringmain_shard::effect::DialToken;
-use ringmain_shard::event::{ConnectionId, DialError};
+use ringmain_shard::event::{ConnectionId, DialError, Ends};
 
 use super::arrival::Arrival;
-use super::{NODES, SimEvent, World};
+use super::joining::APPLICANTS;
+use super::{NODES_MAX, SimEvent, World};
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
 /// How long a closing connection may take to send what is left.
@@ -84,7 +86,7 @@ const fn node_of(who: Who) -> Option<usize> {
 const fn place_of(who: Who) -> usize {
     match who {
         Who::Shard { node, .. } => node,
-        Who::Client { client, .. } => NODES + client,
+        Who::Client { client, .. } => NODES_MAX + client,
     }
 }
 
@@ -129,7 +131,13 @@ impl World {
         let acceptor = Who::Shard { node, start, shard, connection };
         let ends = [End::of(dialler), End::of(acceptor)];
         self.wires.insert(wire, Wire { ends, flying: [VecDeque::new(), VecDeque::new()] });
-        self.arrived(node, shard, Arrival::Accepted { connection, listener });
+        let at = |node: usize| SocketAddr::from(([10, 0, 0, node as u8 + 1], port));
+        let remote = match from {
+            Who::Shard { node, .. } => Some(node),
+            Who::Client { client, .. } => client.checked_sub(APPLICANTS),
+        };
+        let ends = remote.map(|remote| Ends { local: at(node), remote: at(remote) });
+        self.arrived(node, shard, Arrival::Accepted { connection, listener, ends });
         match dialler {
             Who::Shard { node, shard, connection, .. } => {
                 self.arrived(node, shard, Arrival::Connected { dial: token, connection });
@@ -367,7 +375,7 @@ impl World {
 /// The node and port that an address leads to.
 pub(super) fn find(address: &str) -> Option<(usize, u16)> {
     let (host, port) = address.rsplit_once(':')?;
-    let number: usize = host.strip_prefix("node-")?.parse().ok()?;
+    let number: usize = host.strip_prefix("node-").or_else(|| host.strip_prefix("10.0.0."))?.parse().ok()?;
     Some((number.checked_sub(1)?, port.parse().ok()?))
 }
 

@@ -1,0 +1,229 @@
+//! A cluster that changes while things go wrong: nodes join, an operator moves partitions, takes moves back and decommissions a node, dead
+//! or alive. In the end nothing moves any more, and each partition is on the nodes that the metadata names, and on no others.
+
+use core::time::Duration;
+
+use ringmain::metadata::catalog::Catalog;
+use ringmain_wal::state::Voters;
+use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
+use ringmain_wire::native::layout::{DecommissionRequest, PartitionMove, ReassignRequest};
+
+use super::clients::TOPIC;
+use super::faults::Ending;
+use super::joining::Standing;
+use super::node::Node;
+use super::plan::{Fault, Plan};
+use super::topics::OPERATOR;
+use super::{NODES, NODES_MAX, QUIET, SimEvent, World, judge};
+use crate::sim::random::Random;
+use crate::sim::{MILLISECOND, SECOND};
+
+/// The operator does not ask for longer.
+const ASKED_FOR: Duration = Duration::from_secs(2);
+/// What runs have to meet.
+pub(super) const WANTED: [&str; 6] = [
+    "node admitted",
+    "move asked for",
+    "move taken back",
+    "copy has left its node",
+    "node has left",
+    "node dies",
+];
+
+/// How the cluster of one run changes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Growth {
+    pub(super) founders: usize,
+    pub(super) nodes: usize,
+    /// No partition ever has fewer than three copies, so a disk may be lost.
+    pub(super) keeps_three: bool,
+    /// The longest time between two wishes of the operator.
+    wish_gap_max: u64,
+}
+
+/// What the operator has done so far.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// Only one node is sent away: clients know three.
+    leaver: Option<usize>,
+    /// Its last wish is decided or given up by then.
+    asks_until: u64,
+}
+
+impl Plan {
+    /// The cluster changes in this run.
+    pub(super) fn let_grow(&mut self, random: &mut Random) {
+        let founders = *random.pick(&[1, NODES, NODES]);
+        let keeps_three = founders == NODES && random.chance(600);
+        let nodes = *random.pick(&[NODES, NODES + 1, NODES + 1, NODES_MAX, NODES_MAX]);
+        let wish_gap_max = *random.pick(&[200 * MILLISECOND, SECOND, 3 * SECOND]);
+        self.growth = Some(Growth { founders, nodes, keeps_three, wish_gap_max });
+        self.encrypts = false;
+        self.active += random.between(1, 6) * SECOND;
+        self.in_sync_min = if keeps_three { self.in_sync_min } else { 1 };
+        for fault in
+            self.faults.iter_mut().filter(|fault| matches!(fault, Fault::RotInLog | Fault::OlderDisk))
+        {
+            *fault = Fault::ReplaceDisk;
+        }
+    }
+}
+
+/// The metadata of whoever knows most of where things are.
+fn newest(nodes: &[Node]) -> Option<&Catalog> {
+    let catalogs =
+        nodes.iter().filter_map(|node| node.shards.first()).map(|shard| shard.host.inner().catalog());
+    catalogs.max_by_key(|catalog| (catalog.layout().edition(), catalog.by_name(TOPIC).is_some()))
+}
+
+const fn id_of(node: usize) -> NodeId {
+    NodeId(node as u32 + 1)
+}
+
+impl World {
+    /// Those that are no founders come at any time, mostly before anything goes wrong.
+    pub(super) fn begin_growth(&mut self, growth: Growth) {
+        for node in growth.founders..growth.nodes {
+            self.nodes[node].standing = Standing::Unborn;
+            let until = if self.random.chance(600) { QUIET } else { QUIET + self.plan.active };
+            let at = self.random.between(SECOND, until);
+            self.after(at, SimEvent::Birth { node });
+        }
+        self.after(QUIET, SimEvent::Change);
+    }
+
+    pub(super) fn birth(&mut self, node: usize) {
+        self.nodes[node].standing = Standing::Joiner;
+        self.after(0, SimEvent::Boot { node });
+    }
+
+    /// The operator wants something, and later something else.
+    pub(super) fn change(&mut self) {
+        let Some(growth) = self.plan.growth.filter(|_| self.is_active()) else { return };
+        match self.random.below(10) {
+            0 | 1 => self.send_away(),
+            2 => self.reassign(None),
+            _ => {
+                let mut nodes: Vec<NodeId> = (0..growth.nodes).map(id_of).collect();
+                let copies = self.random.between(if growth.keeps_three { 3 } else { 1 }, growth.nodes as u64);
+                let mut draw = |_| nodes.swap_remove(self.random.below(nodes.len() as u64) as usize);
+                let target = (0..copies).map(&mut draw).collect();
+                self.reassign(Some(target));
+            }
+        }
+        self.changes.asks_until = self.now + 2 * ASKED_FOR.as_secs() * SECOND;
+        self.wake_client(OPERATOR, 0);
+        let gap = self.random.between(20 * MILLISECOND, growth.wish_gap_max);
+        self.after(gap, SimEvent::Change);
+    }
+
+    fn reassign(&mut self, nodes: Option<Vec<NodeId>>) {
+        let index = self.random.below(u64::from(self.plan.partitions));
+        let digits = nodes.iter().flatten().fold(0, |digits, node| digits * 10 + u64::from(node.get()));
+        self.tell(if nodes.is_some() { "move asked for" } else { "move taken back" }, [index, digits, 0]);
+        let moves =
+            vec![PartitionMove { topic: TOPIC.to_owned(), index: PartitionIndex(index as u32), nodes }];
+        let throttle = self.random.chance(200).then(|| *self.random.pick(&[0, 1 << 20, 8 << 20]));
+        let now = Duration::from_nanos(self.now);
+        self.clients[OPERATOR].core.reassign(now, ReassignRequest { moves, throttle }, ASKED_FOR);
+    }
+
+    /// A node is decommissioned, which may die for good first; or it is to stay after all.
+    fn send_away(&mut self) {
+        let stays = self.changes.leaver.is_some() && self.random.chance(300);
+        let drawn = self.random.below(self.nodes.len() as u64) as usize;
+        let node = *self.changes.leaver.get_or_insert(drawn);
+        if self.random.chance(400) && self.may_lose(node) {
+            self.has_lost = true;
+            self.tell("node dies", [node as u64 + 1, 0, 0]);
+            self.end(node, Ending::Power, 0);
+            self.nodes[node].is_given_up = true;
+        }
+        self.tell(if stays { "node is to stay" } else { "node is to leave" }, [node as u64 + 1, 0, 0]);
+        let request = DecommissionRequest { node: id_of(node), stays, throttle: None };
+        self.clients[OPERATOR].core.decommission(Duration::from_nanos(self.now), request, ASKED_FOR);
+    }
+
+    /// Whether all others run, and at least three vote on everything that they have.
+    pub(super) fn others_suffice(&self, node: usize) -> bool {
+        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != node);
+        let mut members = others.filter(|(_, other)| !matches!(other.standing, Standing::Unborn));
+        let has_enough = |other: &Node| {
+            let mut copies = other.shards.iter().flat_map(|shard| shard.host.inner().store().partitions());
+            !other.is_down() && copies.all(|copy| copy.voters().is_some_and(|voters| voters.0.len() >= NODES))
+        };
+        judge::partitions(&self.nodes).is_some() && members.all(|(_, other)| has_enough(other))
+    }
+
+    /// A node that has left is stopped for good. One that is dead and not sent away is repaired after all.
+    pub(super) fn clear_away(&mut self) {
+        let Some((node, catalog)) = self.changes.leaver.zip(newest(&self.nodes)) else { return };
+        let (id, layout) = (id_of(node), catalog.layout());
+        let (has_left, is_leaving) = (layout.former().contains_key(&id), layout.leaving().contains(&id));
+        let is_member = catalog.is_member(id);
+        if has_left && !is_member {
+            self.tell("node has left", [node as u64 + 1, 0, 0]);
+            self.end(node, Ending::Process, 0);
+            self.nodes[node].is_given_up = true;
+            self.nodes[node].standing = Standing::Unborn;
+            self.changes.leaver = None;
+        } else if !is_leaving && self.now > self.changes.asks_until && self.nodes[node].is_given_up {
+            self.nodes[node].is_given_up = false;
+            self.after(0, SimEvent::Boot { node });
+        }
+    }
+
+    /// What is not as the metadata says, or not at rest.
+    pub(super) fn what_is_under_way(&self) -> Option<String> {
+        self.plan.growth?;
+        let Some(catalog) = newest(&self.nodes) else { return Some("no node runs".to_owned()) };
+        let layout = catalog.layout();
+        if self.now <= self.changes.asks_until || !layout.moving().is_empty() || !layout.leaving().is_empty()
+        {
+            let places = layout.moving().iter().map(|&id| (id, catalog.settled(id), catalog.target(id)));
+            let (places, leaving) = (places.collect::<Vec<_>>(), layout.leaving());
+            return Some(format!(
+                "{leaving:?} are leaving, and these move: {places:?}; {}",
+                self.copies_told()
+            ));
+        }
+        for id in catalog.partitions().chain([PartitionId::METADATA]) {
+            let members = || catalog.members().iter().map(|member| member.node).collect();
+            let mut wanted: Vec<NodeId> =
+                if id == PartitionId::METADATA { members() } else { catalog.copies(id) };
+            wanted.sort_unstable();
+            let found: Vec<NodeId> = judge::copies_of(&self.nodes, id).map(|(node, _)| id_of(node)).collect();
+            let is_wanted = |Voters(voters): &Voters| {
+                let wanted = catalog.wanted_copies(id);
+                voters.len() == wanted.len() && wanted.iter().all(|copy| voters.contains(copy))
+            };
+            let is_wrong =
+                judge::copies_of(&self.nodes, id).any(|(_, copy)| !copy.voters().is_none_or(is_wanted));
+            if found != wanted || is_wrong {
+                return Some(format!(
+                    "{id} is to be on {wanted:?}, and is on {found:?}; {}",
+                    self.copies_told()
+                ));
+            }
+        }
+        None
+    }
+
+    /// What each node has, for whoever looks into a run that failed.
+    fn copies_told(&self) -> String {
+        let shards = self
+            .nodes
+            .iter()
+            .zip(1..)
+            .flat_map(|(node, number)| node.shards.iter().map(move |shard| (shard, number)));
+        let copies = shards.flat_map(|(shard, number)| {
+            let edition = shard.host.inner().catalog().layout().edition();
+            shard.host.inner().store().partitions().map(move |copy| {
+                let voters: Vec<u32> = copy.voters().iter().flat_map(|all| &all.0).map(|voter| voter.node.get()).collect();
+                let (id, end, epoch, leads) = (copy.id(), copy.end(), copy.vote().epoch, copy.is_leading());
+                format!("\n  node {number} at edition {edition}: {id} ends at {end} in {epoch}, voters {voters:?}, leads: {leads}")
+            })
+        });
+        copies.collect()
+    }
+}

@@ -1,0 +1,120 @@
+//! Nodes that are no founders ask to be members before they start, as `serve --join` does: one member after the other, until one says yes.
+
+use bytes::BytesMut;
+use ringmain::boot::{Booted, owner};
+use ringmain_client::core::ConnectionId;
+use ringmain_shard::effect::DialToken;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{Admission, Application, Kind, Site, VERSION, encode};
+
+use super::node::PEER_PORT;
+use super::wires::{Dial, Who};
+use super::{SimEvent, World};
+use crate::sim::directory::SimDirectory;
+use crate::sim::{MILLISECOND, SECOND};
+
+/// On wires, a node that asks is the client with this number and its own.
+pub(super) const APPLICANTS: usize = 100;
+/// Then the next one is asked.
+const ASKED_EVERY: u64 = 700 * MILLISECOND;
+
+/// How a node gets into the cluster.
+#[derive(Debug)]
+pub(super) enum Standing {
+    Founder,
+    /// Nobody has started it yet.
+    Unborn,
+    /// It asks when its disk does not tell it where the others are.
+    Joiner,
+    Asking {
+        disk: [u8; 16],
+        wire: Option<u64>,
+        answer: BytesMut,
+    },
+    Admitted {
+        disk: [u8; 16],
+        admission: Admission,
+    },
+}
+
+impl World {
+    /// What a node that starts was told, which may give its new disk a name; none where it has to ask first.
+    #[expect(clippy::option_option, reason = "it may start without having been told anything")]
+    pub(super) fn admission(&mut self, node: usize, new_disk: &mut [u8; 16]) -> Option<Option<Admission>> {
+        let found = &mut self.nodes[node];
+        match core::mem::replace(&mut found.standing, Standing::Joiner) {
+            Standing::Admitted { disk, admission } => {
+                *new_disk = disk;
+                Some(Some(admission))
+            }
+            Standing::Joiner => {
+                let is_new =
+                    owner(&mut SimDirectory::new(&mut found.disk, &mut self.random, None, 0)).is_none();
+                if is_new {
+                    self.apply(node, *new_disk);
+                }
+                (!is_new).then_some(None)
+            }
+            other => {
+                let starts = matches!(other, Standing::Founder);
+                found.standing = other;
+                starts.then_some(None)
+            }
+        }
+    }
+
+    /// Whether it had ended before it learnt where the others are.
+    pub(super) fn has_to_ask_again(&mut self, node: usize, booted: &Booted) -> bool {
+        let knows_one = booted.catalog.layout().sites().any(|(other, _)| other != booted.superblock.node_id);
+        let asks = !knows_one && matches!(self.nodes[node].standing, Standing::Joiner);
+        if asks {
+            self.apply(node, booted.superblock.disk_id);
+        }
+        asks
+    }
+
+    fn apply(&mut self, node: usize, disk: [u8; 16]) {
+        self.nodes[node].is_off = false;
+        self.nodes[node].standing = Standing::Asking { disk, wire: None, answer: BytesMut::new() };
+        self.after(0, SimEvent::Apply { node });
+    }
+
+    /// It gives up whom it has asked, and asks any other.
+    pub(super) fn ask_to_join(&mut self, node: usize) {
+        let Standing::Asking { wire, .. } = &mut self.nodes[node].standing else { return };
+        if let Some(wire) = wire.take() {
+            self.cut(wire);
+        }
+        let others = self.nodes.len() - 1;
+        let asked = (node + 1 + self.random.below(others as u64) as usize) % self.nodes.len();
+        let from = Who::Client { client: APPLICANTS + node, name: ConnectionId(0) };
+        self.dial(Dial { from, token: DialToken(0), node: asked, port: PEER_PORT }, SECOND / 2);
+        let is_there = !self.nodes[asked].is_down();
+        self.after(if is_there { ASKED_EVERY } else { 20 * MILLISECOND }, SimEvent::Apply { node });
+    }
+
+    pub(super) fn applicant_connected(&mut self, node: usize, made: u64) {
+        let Standing::Asking { disk, wire: wire @ None, answer } = &mut self.nodes[node].standing else {
+            return self.cut(made);
+        };
+        *wire = Some(made);
+        answer.clear();
+        let site = Site { host: format!("node-{}", node + 1), port: PEER_PORT, rack: None };
+        let application =
+            Application { version_max: VERSION, node: Some(NodeId(node as u32 + 1)), disk: *disk, site };
+        self.send((made, 0), encode(Kind::Apply, &application, []));
+    }
+
+    pub(super) fn applicant_received(&mut self, node: usize, bytes: &[u8]) {
+        let Standing::Asking { disk, answer, .. } = &mut self.nodes[node].standing else { return };
+        answer.extend_from_slice(bytes);
+        let Ok(Some((frame, _))) = frame::split(answer, u32::MAX) else { return };
+        if Kind::from_number(frame.header.api) == Some(Kind::Admitted) {
+            let admission = frame::decode(frame.body).expect("nodes say what can be read");
+            self.nodes[node].standing = Standing::Admitted { disk: *disk, admission };
+            self.tell("node admitted", [node as u64 + 1, 0, 0]);
+            self.after(10 * MILLISECOND, SimEvent::Boot { node });
+        }
+    }
+}

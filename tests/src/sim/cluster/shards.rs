@@ -1,0 +1,97 @@
+//! The shards of a node that has read its disk, put together as `serve` does.
+
+use ringmain::boot::Booted;
+use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
+use ringmain::peer::{Introduction, Links, PeerAddress};
+use ringmain_shard::store::StoreConfig;
+use ringmain_shard::tls::TlsHost;
+use ringmain_wal::commit::GroupCommitConfig;
+use ringmain_wal::group::LogId;
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use ringmain_wire::native::messages::ShardEndpoint;
+use ringmain_wire::peer::Admission;
+
+use super::encryption;
+use super::node::{PEER_PORT, SHARD_PORT, Shard};
+use super::plan::{MEMORY_BYTES, Plan};
+
+/// Whom a node asks first: those that it founds the cluster with, or was told of when it joined.
+fn first_peers(node: NodeId, admission: Option<&Admission>, plan: &Plan) -> Vec<PeerAddress> {
+    let founders = (1..=plan.founders() as u32).filter(|_| node.get() as usize <= plan.founders());
+    let founders = founders.map(|number| (NodeId(number), format!("node-{number}"), PEER_PORT));
+    let told = admission.into_iter().flat_map(|admission| admission.members.clone());
+    let others = founders.chain(told).filter(|(other, ..)| *other != node);
+    others.map(|(node, host, port)| PeerAddress { node, host, port }).collect()
+}
+
+/// One for each of the ports at which other nodes find them.
+pub(super) fn make(
+    booted: Booted,
+    admission: Option<Admission>,
+    seed: u64,
+    ports: &[u16],
+    plan: &Plan,
+) -> Vec<Shard> {
+    let (node, shards) = (booted.superblock.node_id, ports.len() as u16);
+    let leader_epoch = booted.leader_epoch();
+    let Booted { superblock, catalog, partitions, damaged, former_logs, former_ends, .. } = booted;
+    let endpoints: Vec<ShardEndpoint> =
+        (0..shards).map(|shard| ShardEndpoint { shard: ShardId(shard), port: SHARD_PORT + shard }).collect();
+    let peers = first_peers(node, admission.as_ref(), plan);
+    let is_copy =
+        partitions.iter().flatten().any(|log| log.id() == PartitionId::METADATA && log.is_replicated());
+    let cluster = admission.map(|admission| admission.cluster);
+    let mut former_logs = Some(former_logs);
+    let mut made = Vec::new();
+    for (shard, partitions) in (0..shards).zip(partitions) {
+        let identity = Identity {
+            cluster_id: superblock.cluster_id,
+            node,
+            shard: ShardId(shard),
+            shards,
+            endpoints: endpoints.clone(),
+            frame_bytes_max: 1 << 20,
+            seed,
+        };
+        let commit = GroupCommitConfig {
+            group_bytes_max: 64 << 10,
+            entry_bytes_max: 192 << 10,
+            chunk_bytes: 128 << 10,
+            first_file_bytes: 128 << 10,
+            file_bytes: 256 << 10,
+            log_bytes_max: plan.log_bytes_max,
+            ..GroupCommitConfig::new(superblock.generation, LogId(shard), superblock.log_salt)
+        };
+        let store = StoreConfig {
+            commit,
+            leader_epoch,
+            tail_bytes_max: MEMORY_BYTES,
+            gathered_bytes_max: 1 << 20,
+            settle: plan.settle.clone(),
+            upkeep: plan.upkeep(),
+        };
+        let host = ShardHost::new(HostConfig {
+            identity,
+            store,
+            lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
+            catalog: catalog.clone(),
+            partitions,
+            damaged: damaged.clone(),
+            former_logs: former_logs.take(),
+        });
+        let this = Introduction {
+            cluster,
+            node,
+            disk: superblock.disk_id,
+            generation: superblock.generation.0,
+            shard: ShardId(shard),
+            ports: ports.to_vec(),
+            software: "simulated".to_owned(),
+        };
+        let host = host.linked(Links::new(this, peers.clone())).with_former_ends(former_ends.clone());
+        let host = host.with_site(Some(format!("node-{node}")), None);
+        let host = if peers.is_empty() && !is_copy { host.alone_for_now() } else { host };
+        made.push(Shard::new(TlsHost::new(host, encryption::of(node, plan.encrypts)), shards));
+    }
+    made
+}
