@@ -89,7 +89,12 @@ impl ShardHost {
         let Some(cluster) = &mut self.cluster else { return };
         let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
         let (given, remedy) = (accepted.words(), accepted.remedy());
-        if cluster.loss_due.is_some() || cluster.leaders.of(PartitionId::METADATA).is_some() {
+        let is_replaced = |voter: &ReplicaId| founding.copy(voter.node).is_some_and(|copy| copy != *voter);
+        cluster.replicas.resign_without(cluster.now, PartitionId::METADATA, is_replaced, &mut self.store);
+        // This node may have been the controller until just now.
+        let leads_on =
+            |node: NodeId| node != cluster.me.node || cluster.replicas.leads(PartitionId::METADATA);
+        if cluster.loss_due.is_some() || cluster.leaders.of(PartitionId::METADATA).is_some_and(leads_on) {
             return self.poll_lost_partitions(accepted);
         }
         // What a node has said before it stopped says nothing of the disk with which it starts next.
@@ -156,11 +161,14 @@ impl ShardHost {
     pub(crate) fn inherit_partitions(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let mut told: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
-        for id in self.store.partitions().filter(|log| log.is_replicated()).map(Partition::id) {
+        let here: Vec<PartitionId> =
+            self.store.partitions().filter(|log| log.is_replicated()).map(Partition::id).collect();
+        for id in here {
             let Some(topic) = self.catalog.topic_of(id).filter(|_| cluster.leaders.of(id).is_none()) else {
                 continue;
             };
             let heirs = self.catalog.present_copies(id);
+            cluster.replicas.resign_without(cluster.now, id, |voter| !heirs.contains(voter), &mut self.store);
             let nodes = heirs.iter().map(|heir| &heir.node);
             let away = nodes.filter(|node| **node != cluster.me.node && !cluster.replicas.is_heard(**node));
             let away: Vec<NodeId> = away.copied().collect();

@@ -39,12 +39,32 @@ pub(super) fn begins_era_unsafely(partition: &Partition) -> bool {
 impl Replicas {
     /// These copies are voters no longer. What only they had is gone: to be called only when none of them can answer ever again.
     pub fn forgo(&mut self, now: Mono, lost: BTreeSet<ReplicaId>, store: &mut Store) {
+        for id in self.copies.keys().copied().collect::<Vec<PartitionId>>() {
+            self.resign_without(now, id, |voter| lost.contains(voter), store);
+        }
         self.lost = lost;
         self.copies.values_mut().for_each(|copy| (copy.has_gone_on, copy.heirs) = (false, None));
         for id in self.copies.keys().copied().collect::<Vec<PartitionId>>() {
             self.salvage(id, store);
         }
         self.wake_orphans(now);
+    }
+
+    /// A leader steps down that has no majority without lost voters. By itself it does not if their nodes are back before it has missed them.
+    pub fn resign_without(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        is_lost: impl Fn(&ReplicaId) -> bool,
+        store: &mut Store,
+    ) {
+        if !self.is_leader(id) {
+            return;
+        }
+        let Voters(named) = self.named_voters(id, store);
+        if named.iter().filter(|voter| !is_lost(voter)).count() * 2 <= named.len() {
+            self.step_down(now, id, store);
+        }
     }
 
     /// These are all copies that are left of a partition, and the others are lost for good. If too many of its voters are, and nobody leads
@@ -148,5 +168,27 @@ impl Replicas {
         let last = partition.shape().end_position().epoch;
         era(known) <= era(LeaderEpoch(last.get().saturating_add(LAST_OF_ERA)))
             || self.has_lost_voters(id, store)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use super::*;
+    use crate::replica::leading::Leading;
+    use crate::replica::testing::{ID, copy_on, follower};
+
+    #[test]
+    fn a_leader_steps_down_when_most_of_its_voters_are_given_up() {
+        let now = Mono(0) + Duration::from_secs(60);
+        let copies = [1, 2, 3].map(copy_on);
+        for (lost, leads_on) in [(&copies[2..], true), (&copies[1..], false)] {
+            let (mut store, mut replicas) = follower(now, &Voters(copies.to_vec()), 1);
+            let leading = Leading::new(copies[1..].iter().copied(), Position::default(), now);
+            replicas.copies.get_mut(&ID).unwrap().role = Role::Leader(leading);
+            replicas.forgo(now, lost.iter().copied().collect(), &mut store);
+            assert_eq!(replicas.is_leader(ID), leads_on, "without {lost:?}");
+        }
     }
 }

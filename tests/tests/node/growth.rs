@@ -119,7 +119,7 @@ fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_aga
     client.recover(Some(loss.cluster_id)).unwrap();
     wait(|| client.recover(None).unwrap(), |loss| loss.has_controller && loss.partitions.is_empty());
     write("after");
-    wait(|| client.layout(false).unwrap(), |layout| layout.recoveries.len() == 1);
+    wait(|| client.layout(false).unwrap(), |layout| !layout.recoveries.is_empty());
 
     for target in [vec![NodeId(2)], vec![NodeId(1), NodeId(3)]] {
         let wanted = PartitionMove {
