@@ -38,6 +38,13 @@ impl ShardHost {
         self
     }
 
+    /// The same on a data directory that this very start has made, or not.
+    #[must_use]
+    pub fn with_new_directory(mut self, is_new: bool) -> Self {
+        self.growth.is_directory_new = is_new;
+        self
+    }
+
     /// The same, reading old records for copies on other nodes at so many bytes a second.
     #[must_use]
     pub fn with_catch_up_rate(mut self, bytes_per_second: u64) -> Self {

@@ -92,9 +92,11 @@ impl Links {
             _ => (Party::Client, Err(frame::FrameError::Malformed)),
         };
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
+        let host = ends.map(|ends| host_of(ends.remote.ip()));
         let judged = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
             proof.check(hello.from.node, self.needs_tls)?;
             self.check_former(&hello.from)?;
+            self.check_claim(&hello, proof, host.as_deref())?;
             let version = judge_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
             self.make_way(now, &hello.from, effects)?;
             Ok((version, hello.from))
@@ -105,14 +107,19 @@ impl Links {
                 self.incoming.get_mut(&connection)?.greet(sender, from.disk);
                 let welcome = Welcome { version, from: self.this.clone() };
                 effects.push(Effect::Send { connection, segments: encode(Kind::Welcome, &welcome, []) });
-                self.note_seen(now, &from, ends.map(|ends| host_of(ends.remote.ip())));
+                self.note_seen(now, &from, host);
                 self.learn(now, &from, version, effects);
                 Some(sender)
             }
             Err(refusal) => {
                 let words = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
-                if !matches!(Reason::from_number(refusal.reason), Some(Reason::Outdated | Reason::Dismissed))
-                {
+                if self.is_claimed() {
+                    // For `cluster health`. The log is told by who takes the claim.
+                    self.problems.handle(now, party, &words, ReportWhen::AtOnce);
+                } else if !matches!(
+                    Reason::from_number(refusal.reason),
+                    Some(Reason::Outdated | Reason::Dismissed)
+                ) {
                     self.tell(now, party, &words, ReportWhen::AtOnce);
                 }
                 effects.push(Effect::Send { connection, segments: encode(Kind::Refusal, &refusal, []) });

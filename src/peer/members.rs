@@ -74,6 +74,8 @@ pub(super) struct Roster {
     pub(super) is_dismissed: bool,
     /// Nobody becomes a peer without the certificate of a node.
     pub(super) needs_certificate: bool,
+    /// Where a cluster is found that takes this node, which has no peers, for its member.
+    claimed_from: Option<String>,
 }
 
 impl Links {
@@ -160,6 +162,11 @@ impl Links {
                 && self.nodes.len() < PEERS_MAX
     }
 
+    /// Whether [`poll_claim`](Self::poll_claim) has something to tell.
+    pub(super) const fn is_claimed(&self) -> bool {
+        self.roster.claimed_from.is_some()
+    }
+
     /// Refuses a node that has left this cluster.
     pub(super) fn check_former(&self, from: &Introduction) -> Result<(), Refusal> {
         let disk = self.roster.former.as_ref().and_then(|former| former.get(&from.node));
@@ -168,6 +175,31 @@ impl Links {
             return Err(Refusal { reason: Reason::Dismissed.number(), message });
         }
         Ok(())
+    }
+
+    /// The address of a node whose cluster has taken this one for its member since the last call.
+    pub const fn poll_claim(&mut self) -> Option<String> {
+        self.roster.claimed_from.take()
+    }
+
+    /// Refuses a cluster that looks for its member here and finds a node of that number without peers: the member has lost its disk, and was
+    /// started as if it were alone. Whoever could not become a peer is not believed.
+    pub(super) fn check_claim(
+        &mut self,
+        hello: &Hello,
+        proof: Proof,
+        host: Option<&str>,
+    ) -> Result<(), Refusal> {
+        let (here, from) = (self.this.node, &hello.from);
+        let is_alone = self.nodes.is_empty() && self.this.cluster.is_none();
+        let is_meant = hello.node == here && from.node != here && from.cluster.is_some();
+        if !is_alone || !is_meant || proof == Proof::Plain && self.roster.needs_certificate {
+            return Ok(());
+        }
+        let address = host.zip(from.ports.first()).map(|(host, port)| format!("{host}:{port}"));
+        self.roster.claimed_from = Some(address.unwrap_or_else(|| "ADDRESS".to_owned()));
+        let message = format!("node {here} runs alone, and a cluster looks for its member at that address");
+        Err(Refusal { reason: Reason::Cluster.number(), message })
     }
 
     /// A peer has connected from this host. In a cluster whose nodes never change, only what it was started with counts.

@@ -79,6 +79,8 @@ pub(super) struct Among {
     native_host: String,
     /// It has no peers, and listens for the first.
     is_alone: bool,
+    /// This start has made its data directory.
+    is_new: bool,
 }
 
 impl Among {
@@ -96,6 +98,7 @@ impl Among {
             .with_catch_up_rate(cluster.catch_up_rate)
             .with_native_host(self.native_host)
             .with_loss_accepted(cluster.accepts_loss)
+            .with_new_directory(self.is_new)
             .with_former_ends(former_ends);
         if self.is_alone { host.alone_for_now() } else { host }
     }
@@ -183,7 +186,13 @@ impl Membership {
             software: env!("CARGO_PKG_VERSION").to_owned(),
         };
         Ok(Self {
-            among: Among { cluster: cluster.cloned(), rack: setup.rack.clone(), native_host, is_alone },
+            among: Among {
+                cluster: cluster.cloned(),
+                rack: setup.rack.clone(),
+                native_host,
+                is_alone,
+                is_new: booted.report.is_new,
+            },
             peers: addresses.len().max(others.len()),
             this,
             addresses,

@@ -20,6 +20,8 @@ use super::driver::Choice;
 use super::membership::Among;
 use super::{Driver, ServeError};
 use crate::access::login::Logins;
+use crate::boot::BootError;
+use crate::cluster::growth::DISK_LOST;
 use crate::groups::GroupSettings;
 use crate::host::mail::Mail;
 use crate::host::surroundings::EncryptionTold;
@@ -121,7 +123,12 @@ impl Shards {
                 Ok(())
             }
             Some(Ok(Ended { reason: StopReason::StorageFailed { message }, .. })) => {
-                Err(ServeError::Storage(message))
+                // A loop knows no other reason to end of its own accord.
+                Err(if message.starts_with(DISK_LOST) {
+                    ServeError::Boot(BootError::Identity(message))
+                } else {
+                    ServeError::Storage(message)
+                })
             }
             Some(Err(RunError::Ring(error))) => Err(ServeError::Ring(error)),
             Some(Err(RunError::Host(never))) => match never {},

@@ -3,12 +3,12 @@
 
 use core::net::IpAddr;
 
-use ringmain_shard::effect::Effects;
+use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Admission, Reason, Site};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::GrowthPost;
 use crate::host::ShardHost;
@@ -17,11 +17,14 @@ use crate::host::requests::Waiting;
 use crate::metadata::controller::{Command, Controller, Decision};
 use crate::metadata::layout::LayoutChange;
 use crate::metadata::layout::deciding::check_site;
-use crate::peer::{Applicant, copy_of};
+use crate::peer::{Applicant, Links, copy_of};
 
 /// What people are told.
 const DISMISSED: &str =
     "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
+
+/// How the message begins with which a node stops that has lost its disk, and was started as if it were alone.
+pub(crate) const DISK_LOST: &str = "the data directory was empty";
 
 /// Somebody who waits until the controller has decided.
 #[derive(Debug)]
@@ -41,6 +44,29 @@ enum Verdict {
 type Refused = (Reason, String);
 
 impl ShardHost {
+    /// A node that is alone, and that a cluster takes for its member, takes records which that cluster never sees. With a new directory it
+    /// stops. An older one may be in use for good reasons, so strangers do not stop its node.
+    pub(super) fn poll_claim(&mut self, effects: &mut Effects<Mail>) {
+        let Some(address) = self.links.as_mut().and_then(Links::poll_claim) else { return };
+        if self.growth.dormant.is_none() || core::mem::replace(&mut self.growth.is_claim_told, true) {
+            return;
+        }
+        let node = self.identity.node;
+        let start = format!("start with --join {address} --node-id {node}");
+        if self.growth.is_directory_new {
+            let message = format!(
+                "{DISK_LOST}, but this is node {node} of a cluster, which never sees records that were taken here since the start; remove \
+                 the new directory and {start}"
+            );
+            effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
+        } else {
+            error!(
+                "a cluster takes this node for its node {node}, but it runs alone, and that cluster never sees its records; if it is that \
+                 node and has lost its disk, stop it, remove the data directory and {start}"
+            );
+        }
+    }
+
     /// On shard 0: answers who has asked to be a member, or asks the controller.
     pub(super) fn poll_applicants(&mut self, now: Now, effects: &mut Effects<Mail>) {
         while let Some(applicant) = self.links.as_mut().and_then(|links| links.poll_applicant()) {

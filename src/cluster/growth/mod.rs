@@ -33,7 +33,7 @@ use crate::metadata::layout::LayoutChange;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 
-pub(crate) use joining::Admitting;
+pub(crate) use joining::{Admitting, DISK_LOST};
 use nearest::Lagging;
 use progress::Progress;
 use relocation::Relocation;
@@ -51,6 +51,10 @@ pub(crate) struct Growth {
     pub(crate) site: Site,
     /// Of a node that is alone: its part in the cluster that it founds when another one asks to join.
     pub(crate) dormant: Option<Box<Cluster>>,
+    /// This very start has made the data directory.
+    pub(crate) is_directory_new: bool,
+    /// People have been told that a cluster takes this node, which is alone, for its member.
+    is_claim_told: bool,
     /// The cluster has decommissioned this node.
     is_dismissed: bool,
     relocation: Relocation,
@@ -99,6 +103,7 @@ impl Growth {
 impl ShardHost {
     /// What there is to do in a turn, behind what the cluster has applied.
     pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        self.poll_claim(effects);
         self.poll_applicants(now, effects);
         if self.cluster.as_ref().is_none_or(|cluster| !cluster.has_begun) {
             return;

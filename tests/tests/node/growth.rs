@@ -30,12 +30,17 @@ impl Nodes {
     }
 
     /// With that id or any, asking the first one to let it in.
-    fn start(&mut self, place: usize, id: Option<u32>) -> NodeId {
+    fn setup(&self, place: usize, id: Option<u32>) -> Setup {
         let small = ServeOptions::small(self.directories[place].path().to_owned(), 1 + place as u16 % 2);
         let join = (place > 0).then(|| ("127.0.0.1".to_owned(), self.rpc(0).port()));
         let setup = Setup::new(ServeOptions { node: id.map_or(small.node, NodeId), ..small });
         let setup = setup.with_peers(self.rpc(place), Vec::new()).with_join(join.into_iter().collect());
-        self.running[place].insert(setup.with_any_id(id.is_none()).start().unwrap()).node()
+        setup.with_any_id(id.is_none())
+    }
+
+    fn start(&mut self, place: usize, id: Option<u32>) -> NodeId {
+        let node = self.setup(place, id).start().unwrap();
+        self.running[place].insert(node).node()
     }
 
     fn stop(&mut self, place: usize) {
@@ -44,6 +49,21 @@ impl Nodes {
 
     fn client(&self, place: usize) -> Client {
         client_of(self.running[place].as_ref().unwrap())
+    }
+
+    /// Until so many nodes vote, on the metadata too, which the first one keeps to itself for a moment after they have joined.
+    fn until_any_may_be_lost(&self, members: usize) {
+        for client in (0..members).map(|place| self.client(place)) {
+            let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
+            wait(voters, |voters| *voters == members);
+            let names =
+                ["partitions_under_replicated", "partitions_without_leader", "partitions_catching_up"];
+            let lacking = || {
+                let counters = client.stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
+                counters.filter(|it| it.value > 0 && names.contains(&it.name.as_str())).collect::<Vec<_>>()
+            };
+            wait(lacking, Vec::is_empty);
+        }
     }
 
     /// Until a node knows so many members, and nothing moves.
@@ -131,4 +151,44 @@ fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_aga
         assert_eq!(nodes.at_rest(0, 3).topics[0].partitions, [target]);
         assert_eq!(read(&client, "orders", 0, 2), [(0, "before".to_owned()), (1, "after".to_owned())]);
     }
+}
+
+#[test]
+fn the_first_node_stops_when_it_is_started_alone_on_a_new_disk_and_comes_back_as_it_is_told() {
+    let mut nodes = Nodes::new();
+    assert_eq!([0, 1, 2].map(|place| nodes.start(place, Some(place as u32 + 1))), [1, 2, 3].map(NodeId));
+    nodes.at_rest(0, 3);
+    let client = nodes.client(1);
+    create(&client, "orders", 1, 3);
+    let producer = client.producer(ProducerConfig::default());
+    producer.send("orders", &ProduceRecord::new("before")).unwrap().wait().unwrap();
+    nodes.until_any_may_be_lost(3);
+
+    nodes.stop(0);
+    nodes.directories[0] = directory();
+    let ended = nodes.setup(0, Some(1)).start().and_then(|alone| {
+        wait(|| alone.has_ended(), |has_ended| *has_ended);
+        alone.stop()
+    });
+    let error = ended.unwrap_err();
+    let words = error.to_string();
+    assert_eq!(error.exit_code(), 1);
+    assert!(words.starts_with("the data directory was empty, but this is node 1 of a cluster"), "{words}");
+    let remedy =
+        |place| format!("remove the new directory and start with --join {} --node-id 1", nodes.rpc(place));
+    let told = [1, 2].into_iter().find(|&place| words.ends_with(&remedy(place))).expect(&words);
+
+    // The directory is no longer new, so the others are refused and do not stop it.
+    nodes.start(0, Some(1));
+    let alone = nodes.client(0);
+    let is_told = |problems: &Vec<String>| problems.iter().any(|words| words.contains("node 1 runs alone"));
+    wait(|| alone.describe_cluster().unwrap().problems, is_told);
+    create(&alone, "apart", 1, 1);
+    nodes.stop(0);
+
+    nodes.directories[0] = directory();
+    let join = vec![("127.0.0.1".to_owned(), nodes.rpc(told).port())];
+    nodes.running[0] = Some(nodes.setup(0, Some(1)).with_join(join).start().unwrap());
+    nodes.at_rest(0, 3);
+    assert_eq!(read(&nodes.client(0), "orders", 0, 1), [(0, "before".to_owned())]);
 }
