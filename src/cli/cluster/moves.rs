@@ -1,6 +1,6 @@
 //! What the commands share that move partitions: their flags, asking for moves, waiting for them, and showing how far they are.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use ringmain_client::Client;
@@ -11,6 +11,7 @@ use crate::cli::arguments::Format;
 use crate::cli::clock::instant;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Progress, Table};
+use crate::cli::session::Interrupts;
 use crate::cli::size::parse_size;
 use crate::cli::time::parse_duration;
 use crate::plural::size;
@@ -19,6 +20,11 @@ use crate::plural::size;
 const MOVES_A_REQUEST: usize = 2_000;
 /// Between two questions while it is waited.
 pub(super) const ASKED_EVERY: Duration = Duration::from_millis(250);
+/// The exit code after Ctrl-C, as shells have it.
+const EXIT_INTERRUPTED: u8 = 130;
+/// What is said then.
+const INTERRUPTED: &str =
+    "interrupted: only the waiting ends, and the move goes on; see `ringmain cluster reassign --status`";
 
 #[derive(Debug, Args)]
 pub(super) struct MoveArguments {
@@ -49,6 +55,23 @@ impl MoveArguments {
     ) -> Result<LayoutResponse, Failure> {
         let until = instant() + self.wait.unwrap_or_default();
         let progress = Progress::new(format == Format::Text && self.wait.is_some());
+        let looking = Self::look(client, until, &progress, is_done);
+        if self.wait.is_none() {
+            return looking.await;
+        }
+        let mut interrupts = Interrupts::listen()?;
+        tokio::select! {
+            layout = looking => layout,
+            () = interrupts.next() => Err(Failure::passed_on(EXIT_INTERRUPTED, "interrupted", INTERRUPTED)),
+        }
+    }
+
+    async fn look(
+        client: &Client,
+        until: Instant,
+        progress: &Progress,
+        is_done: impl Fn(&LayoutResponse) -> bool,
+    ) -> Result<LayoutResponse, Failure> {
         loop {
             let layout = client.layout(false).await?;
             if is_done(&layout) || instant() >= until {
