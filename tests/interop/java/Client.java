@@ -17,9 +17,16 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.NewPartitionReassignment;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.CommitFailedException;
@@ -32,8 +39,13 @@ import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.ElectionType;
+import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.TopicPartitionInfo;
+import org.apache.kafka.common.TopicPartitionReplica;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.ElectionNotNeededException;
 import org.apache.kafka.common.errors.RebalanceInProgressException;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.internals.RecordHeader;
@@ -113,6 +125,7 @@ public final class Client {
             }
             case "delete-group" ->
                 admin().deleteConsumerGroups(List.of(command.get("group").asText())).all().get(SECONDS_MAX, SECONDS);
+            case "move" -> new Plan(admin(), topic).carryOut(command.get("throttle").asText());
             case "tool" -> tool(command, answer);
             default -> throw new IllegalArgumentException("unknown command");
         }
@@ -200,8 +213,14 @@ public final class Client {
         PrintStream out = System.out;
         PrintStream err = System.err;
         java.io.InputStream in = System.in;
-        Exit.setExitProcedure((code, message) -> { throw new Exited(code); });
-        Exit.setHaltProcedure((code, message) -> { throw new Exited(code); });
+        // The first one counts: a tool may catch what is thrown here, and exit again with another code.
+        AtomicReference<Exited> first = new AtomicReference<>();
+        Exit.Procedure end = (code, message) -> {
+            first.compareAndSet(null, new Exited(code));
+            throw first.get();
+        };
+        Exit.setExitProcedure(end);
+        Exit.setHaltProcedure(end);
         int[] exit = {0};
         Thread tool = new Thread(() -> {
             try {
@@ -360,6 +379,113 @@ public final class Client {
                 record.put("key", one.key()).put("value", one.value());
                 ArrayNode headers = record.putArray("headers");
                 one.headers().forEach(header -> headers.addArray().add(header.key()).add(header.value()));
+            }
+        }
+    }
+
+    /** Moves each partition of a topic with the requests that Cruise Control sends: a node comes and is to lead, and one goes. */
+    private static final class Plan {
+        private final Admin admin;
+        private final String topic;
+        private final Map<TopicPartition, List<Integer>> targets = new HashMap<>();
+
+        private Plan(Admin admin, String topic) {
+            this.admin = admin;
+            this.topic = topic;
+        }
+
+        private void carryOut(String rate) throws Exception {
+            List<Integer> nodes = ids(get(admin.describeCluster().nodes()));
+            List<String> throttled = new ArrayList<>();
+            for (TopicPartitionInfo partition : partitions()) {
+                List<Integer> present = ids(partition.replicas());
+                int comes = nodes.stream().filter(node -> !present.contains(node)).findFirst().orElseThrow();
+                targets.put(new TopicPartition(topic, partition.partition()), List.of(comes, present.get(0)));
+                nodes.forEach(node -> throttled.add(partition.partition() + ":" + node));
+            }
+            throttle(nodes, rate, String.join(",", throttled));
+            move();
+            keepDirectories(nodes);
+            elect();
+            throttle(nodes, null, null);
+        }
+
+        /** Null removes it. */
+        private void throttle(List<Integer> nodes, String rate, String replicas) throws Exception {
+            for (String side : List.of("leader", "follower")) {
+                for (int node : nodes) {
+                    set(new ConfigResource(ConfigResource.Type.BROKER, "" + node), side + ".replication.throttled.rate", rate);
+                }
+                set(new ConfigResource(ConfigResource.Type.TOPIC, topic), side + ".replication.throttled.replicas", replicas);
+            }
+        }
+
+        private void set(ConfigResource resource, String name, String value) throws Exception {
+            AlterConfigOp.OpType type = value == null ? AlterConfigOp.OpType.DELETE : AlterConfigOp.OpType.SET;
+            AlterConfigOp change = new AlterConfigOp(new ConfigEntry(name, value), type);
+            get(admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all());
+            poll(name + " of " + resource + " is read back as " + value, () -> {
+                ConfigEntry entry = get(admin.describeConfigs(List.of(resource)).all()).get(resource).get(name);
+                boolean isSet = entry != null && !entry.isDefault() && entry.value() != null;
+                return isSet ? entry.value().equals(value) : value == null;
+            });
+        }
+
+        private void move() throws Exception {
+            Map<TopicPartition, Optional<NewPartitionReassignment>> moves = new HashMap<>();
+            targets.forEach((partition, target) -> moves.put(partition, Optional.of(new NewPartitionReassignment(target))));
+            get(admin.alterPartitionReassignments(moves).all());
+            poll("list, order and copies in sync agree", () -> get(admin.listPartitionReassignments().reassignments()).isEmpty()
+                && partitions().stream().allMatch(
+                    one -> ids(one.replicas()).equals(target(one)) && Set.copyOf(ids(one.isr())).equals(Set.copyOf(target(one)))));
+        }
+
+        /** Each copy is sent to the directory that its node has. */
+        private void keepDirectories(List<Integer> nodes) throws Exception {
+            var directories = get(admin.describeLogDirs(nodes).allDescriptions());
+            Map<TopicPartitionReplica, String> places = new HashMap<>();
+            targets.forEach((partition, target) -> target.forEach(node -> places.put(
+                new TopicPartitionReplica(topic, partition.partition(), node), directories.get(node).keySet().iterator().next())));
+            get(admin.alterReplicaLogDirs(places).all());
+            poll("copies are in their directories", () -> {
+                var found = get(admin.describeReplicaLogDirs(places.keySet()).all());
+                return places.keySet().stream().allMatch(copy -> places.get(copy).equals(found.get(copy).getCurrentReplicaLogDir()));
+            });
+        }
+
+        private void elect() throws Exception {
+            for (Optional<Throwable> error : get(admin.electLeaders(ElectionType.PREFERRED, targets.keySet()).partitions()).values()) {
+                if (error.isPresent() && !(error.get() instanceof ElectionNotNeededException)) {
+                    throw new IOException("an election fails: " + error.get());
+                }
+            }
+            poll("the first copies lead",
+                () -> partitions().stream().allMatch(one -> one.leader() != null && one.leader().id() == target(one).get(0)));
+        }
+
+        private List<Integer> target(TopicPartitionInfo partition) {
+            return targets.get(new TopicPartition(topic, partition.partition()));
+        }
+
+        private List<TopicPartitionInfo> partitions() throws Exception {
+            return get(admin.describeTopics(List.of(topic)).allTopicNames()).get(topic).partitions();
+        }
+
+        private static List<Integer> ids(Collection<Node> nodes) {
+            return nodes.stream().map(Node::id).toList();
+        }
+
+        private static <T> T get(Future<T> future) throws Exception {
+            return future.get(SECONDS_MAX, SECONDS);
+        }
+
+        private static void poll(String what, Callable<Boolean> isDone) throws Exception {
+            long deadline = System.nanoTime() + SECONDS.toNanos(SECONDS_MAX);
+            while (!isDone.call()) {
+                if (System.nanoTime() > deadline) {
+                    throw new IOException(what + ": not within " + SECONDS_MAX + " s");
+                }
+                MILLISECONDS.sleep(MOMENT_MS);
             }
         }
     }

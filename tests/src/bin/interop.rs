@@ -43,6 +43,8 @@ enum Trial {
     Administration,
     /// Java's own tools print the same as with Kafka.
     Tools,
+    /// Java's tools and its admin client move partitions among three nodes as among three of Kafka.
+    Moves,
     /// Kafka still says to clients with and without permissions what ours say.
     Permissions,
     /// Kafka Connect copies a file.
@@ -112,6 +114,7 @@ fn run(Arguments { trials, clients, broker, kills }: Arguments) -> Result<bool, 
             Trial::ConsumerProtocol => interop::consumer_protocol(&programs, &subject),
             Trial::Administration => interop::administration(&programs, &subject),
             Trial::Tools => interop::tools(&programs),
+            Trial::Moves => interop::moves(&programs),
             Trial::Permissions => interop::permissions(&programs),
             Trial::Connect => interop::connect(&programs, &subject),
             Trial::Streams => interop::streams(&programs, &subject),

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::error::InteropError;
 use super::install::sources;
 
-/// One node of it, stopped when dropped.
+/// One node of it or three, stopped when dropped.
 pub(super) struct Kafka<'a> {
     packages: &'a Path,
     folder: TempDir,
@@ -24,11 +24,25 @@ impl<'a> Kafka<'a> {
         packages: &'a Path,
         settings: impl FnOnce([SocketAddr; 3]) -> String,
     ) -> Result<Self, InteropError> {
+        Self::start_nodes(packages, 1, settings)
+    }
+
+    /// Starts a cluster of the nodes 1 to 3.
+    pub(super) fn start_three(packages: &'a Path) -> Result<Self, InteropError> {
+        Self::start_nodes(packages, 3, |_| String::new())
+    }
+
+    fn start_nodes(
+        packages: &'a Path,
+        nodes: u16,
+        settings: impl FnOnce([SocketAddr; 3]) -> String,
+    ) -> Result<Self, InteropError> {
         let folder = tempfile::tempdir().map_err(InteropError::io("making a folder for Kafka"))?;
-        let ports = LoopbackPorts::reserve(3).map_err(InteropError::io("looking for free ports"))?;
+        let ports =
+            LoopbackPorts::reserve(2 * nodes + 1).map_err(InteropError::io("looking for free ports"))?;
         let kafka = Self { packages, folder, ports };
         let mut start = kafka.script("start");
-        start.args(["shipped", "--port", &kafka.address().port().to_string()]);
+        start.args(["shipped", "--port", &kafka.address().port().to_string(), "--nodes", &nodes.to_string()]);
         let started = start.env("KAFKA_SETTINGS", settings(kafka.addresses())).output();
         let started = started.map_err(InteropError::io("starting Kafka"))?;
         if started.status.success() {

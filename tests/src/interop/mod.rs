@@ -17,6 +17,7 @@ mod install;
 mod kafka;
 mod logins;
 mod members;
+mod moves;
 mod permissions;
 mod process;
 mod program;
@@ -39,7 +40,7 @@ pub use self::{
     administration::run as administration, cluster::run as cluster, compacted::run as compacted,
     connect::run as connect, consumer_protocol::run as consumer_protocol, exchange::run as exchange,
     full_disk::run as full_disk, groups::run as groups, groups::run_alike as cooperation, http::run as http,
-    logins::run as logins, permissions::run as permissions, quotas::run as quotas,
+    logins::run as logins, moves::run as moves, permissions::run as permissions, quotas::run as quotas,
     recreation::run as recreation, restart::run as restart, streams::run as streams, tools::run as tools,
 };
 

@@ -30,10 +30,12 @@ const TOOLS: &[(&str, &str)] = &[
     ("kafka-get-offsets", "org.apache.kafka.tools.GetOffsetShell"),
     ("kafka-delete-records", "org.apache.kafka.tools.DeleteRecordsCommand"),
     ("kafka-log-dirs", "org.apache.kafka.tools.LogDirsCommand"),
+    ("kafka-reassign-partitions", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"),
+    ("kafka-leader-election", "org.apache.kafka.tools.LeaderElectionCommand"),
 ];
 
 /// The client whose program runs them.
-const CLIENT: &str = "java";
+pub(super) const CLIENT: &str = "java";
 /// What the script deletes records by.
 const DELETED: &str = r#"{"partitions": [{"topic":"orders","partition":0,"offset":1}, {"topic":"table","partition":0,"offset":1}]}"#;
 /// The first member of a group waits for others who might come.
@@ -43,7 +45,7 @@ const LINES_TOLD: usize = 4;
 
 /// A line of the script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Step<'a> {
+pub(super) struct Step<'a> {
     is_measured: bool,
     has_order: bool,
     line: &'a str,
@@ -99,26 +101,27 @@ fn steps() -> impl Iterator<Item = Step<'static>> {
 }
 
 impl<'a> Step<'a> {
-    fn of(line: &'a str) -> Self {
+    pub(super) fn of(line: &'a str) -> Self {
         let command = line.trim_start_matches(['~', '%']);
         let marks = &line[..line.len() - command.len()];
         Self { is_measured: marks.contains('~'), has_order: !marks.contains('%'), line: command }
     }
 
-    fn run(
+    /// What it prints, and its exit code. The word `FILE` stands for `file`.
+    pub(super) fn run(
         self,
         program: &mut Program,
         broker: SocketAddr,
-        deleted: &Path,
+        file: &Path,
     ) -> Result<Vec<String>, InteropError> {
         let (command, input) = self.line.split_once(" < ").unwrap_or((self.line, ""));
         let mut words = command.split(' ');
         let tool = words.next().unwrap_or_default();
         let class = TOOLS.iter().find(|(name, _)| *name == tool).map(|(_, class)| class);
         let class = class.ok_or_else(|| InteropError::Wrong(format!("there is no tool {tool}")))?;
-        let (broker, deleted) = (broker.to_string(), deleted.to_string_lossy());
+        let (broker, file) = (broker.to_string(), file.to_string_lossy());
         let mut arguments = vec!["--bootstrap-server", &broker];
-        arguments.extend(words.map(|word| if word == "DELETED" { &*deleted } else { word }));
+        arguments.extend(words.map(|word| if word == "FILE" { &*file } else { word }));
         let input: String = input.split_whitespace().map(|line| format!("{line}\n")).collect();
         let answer =
             program.ask(&json!({"do": "tool", "class": class, "arguments": arguments, "input": input}))?;
@@ -159,7 +162,7 @@ impl<'a> Step<'a> {
 }
 
 /// The line without what stands between `before` and `end`.
-fn blank(line: &str, before: &str, end: char) -> String {
+pub(super) fn blank(line: &str, before: &str, end: char) -> String {
     let Some((head, tail)) = line.split_once(before) else { return line.to_owned() };
     format!("{head}{before}{}", tail.find(end).map_or("", |end| &tail[end..]))
 }
@@ -182,7 +185,7 @@ fn without_uuids(line: &str) -> String {
 }
 
 /// The first lines that only one of the two has.
-fn difference(told: &[String], expected: &[String]) -> Option<String> {
+pub(super) fn difference(told: &[String], expected: &[String]) -> Option<String> {
     if told == expected {
         return None;
     }
