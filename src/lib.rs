@@ -22,4 +22,5 @@ mod documents;
 mod gateway;
 mod native;
 mod plural;
+pub mod transactions;
 mod wrong_port;

@@ -138,6 +138,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("secure", 300, &["failover", "--secure", "--rate", "5000"]) },
     Step { when: When::Full, ..proof("growth", 600, &["failover", "--growth", "--rate", "5000"]) },
     Step { when: When::Full, ..proof("sim-growths", 1800, SIM_GROWTHS) },
+    Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
     Step { when: When::Full, ..proof("mishaps", 300, &["failover", "--mishaps", "--rate", "1000"]) },
     Step { when: When::Full, ..proof("chaos", 1200, CHAOS) },
     Step { when: When::Full, ..proof("sim-clusters", 1800, SIM_CLUSTERS) },
@@ -171,6 +172,8 @@ pub(crate) const STEPS: &[Step] = &[
     ),
     Step { when: When::Full, ..proof("interop-rest", 1200, INTEROP_REST) },
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
+    Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },
+    Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },
     Step { when: When::Full, ..proof("http", 600, HTTP) },
     check("release", When::Full, 900, &["cargo", "build", "--release", "--package", "ringmain"]),
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
@@ -198,6 +201,7 @@ const SIM_REPLAYS: &[&str] = &["sim", "--check-determinism", "20"];
 /// Whole clusters, each with faults of its own.
 const SIM_CLUSTER: &[&str] = &["sim", "cluster", "--seeds", "0..200", "--jobs", "1"];
 const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000", "--jobs", "2"];
+const SIM_TRANSACTIONS: &[&str] = &["sim", "cluster", "--transactions", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "200..10000", "--jobs", "2"];
 
 /// One of the mistakes that the simulator has to find; each is a build of its own. All are `cargo sim --mutations`.
@@ -274,6 +278,10 @@ const INTEROP_LOGINS: &[&str] =
 /// that stand on Kafka's client.
 const INTEROP_REST: &[&str] =
     &["interop", "cooperation", "consumer-protocol", "tools", "permissions", "quotas", "connect", "streams"];
+
+/// Copiers of four clients, and Kafka Streams, while they and the nodes are killed.
+const INTEROP_TRANSACTIONS: &[&str] =
+    &["interop", "transactions", "--clients", "java,franz-go,librdkafka,kafka-python"];
 
 /// Everything in `/openapi.json`.
 const HTTP: &[&str] = &["interop", "http"];

@@ -6,6 +6,7 @@ use ringmain_wire::batch::BatchError;
 use ringmain_wire::native::errors::{Blame, ErrorCode, NOT_PERMITTED};
 use ringmain_wire::native::frame::FrameError;
 use ringmain_wire::native::groups::GroupErrorCode;
+use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use crate::core::Endpoint;
 use crate::security::TlsProblem;
@@ -87,6 +88,22 @@ pub enum ClientError {
     },
     /// The client was closed first.
     Closed,
+    /// Something about a transaction was refused.
+    Transaction {
+        /// The transactional id; empty where all were asked for.
+        id: String,
+        /// What is wrong.
+        code: TransactionErrorCode,
+        /// What more the broker has said.
+        message: Option<String>,
+    },
+    /// A transaction may or may not be committed: [`TransactionalProducer::resolve`](crate::TransactionalProducer::resolve) asks again.
+    CommitUnknown {
+        /// The transactional id.
+        id: String,
+        /// Why nobody has said which.
+        cause: Box<ClientError>,
+    },
 }
 
 impl ClientError {
@@ -98,6 +115,9 @@ impl ClientError {
             | Self::TimedOut { .. }
             | Self::OrderBroken => Fault::Retriable,
             Self::Tls { problem, .. } => problem.fault(),
+            Self::Transaction { code, .. } if code.may_pass() => Fault::Retriable,
+            Self::Transaction { .. } => Fault::Caller,
+            Self::CommitUnknown { cause, .. } => cause.fault(),
             Self::Group { code, .. } => match code {
                 GroupErrorCode::Loading
                 | GroupErrorCode::Unavailable
@@ -123,6 +143,13 @@ impl ClientError {
             Self::Group { code: GroupErrorCode::UnknownPartition, .. } => ErrorCode::UnknownTopicOrPartition,
             Self::Group { .. } if self.fault() == Fault::Retriable => ErrorCode::NotLeader,
             Self::Group { .. } => ErrorCode::InvalidRequest,
+            Self::Transaction { code, .. } => match code {
+                TransactionErrorCode::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+                TransactionErrorCode::BatchRefused => ErrorCode::InvalidBatch,
+                _ if code.may_pass() => ErrorCode::NotLeader,
+                _ => ErrorCode::InvalidRequest,
+            },
+            Self::CommitUnknown { .. } => ErrorCode::TimedOut,
             Self::TimedOut { .. } | Self::ConnectionLost { .. } | Self::OrderBroken => ErrorCode::TimedOut,
             Self::Tls { problem: TlsProblem::HungUp, .. } | Self::Connect { .. } | Self::Closed => {
                 ErrorCode::ShuttingDown
@@ -213,6 +240,15 @@ impl fmt::Display for ClientError {
                  `ringmain cluster health` says which nodes are missing",
             ),
             Self::Group { group, code } => write!(out, "group {group:?}: {code}"),
+            Self::Transaction { id, code, .. } if id.is_empty() && code.may_pass() => out.write_str(
+                "transactions cannot be listed now, because a node that coordinates some of them does not answer; \
+                 `ringmain cluster health` says which nodes are missing",
+            ),
+            Self::Transaction { id, code, message: None } => write!(out, "transactional id {id:?}: {code}"),
+            Self::Transaction { id, message: Some(message), .. } => write!(out, "transactional id {id:?}: {message}"),
+            Self::CommitUnknown { id, cause } => {
+                write!(out, "the transaction of {id:?} may or may not be committed: {cause}")
+            }
             Self::OrderBroken => {
                 out.write_str("an earlier batch of this partition failed; may or may not have been stored")
             }

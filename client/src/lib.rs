@@ -77,7 +77,8 @@ pub use self::core::{
 };
 pub use self::driver::{
     Client, Consumer, Delivered, GroupConfig, GroupConsumer, PendingDelivery, Producer, Rebalance,
-    RebalanceKind, Records, Start, assigned_partitions, subscribed_topics,
+    RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions,
+    subscribed_topics,
 };
 pub use self::error::{ClientError, Fault};
 #[doc(hidden)]
@@ -95,4 +96,7 @@ pub use ringmain_wire::native::groups::{
 };
 pub use ringmain_wire::native::messages::{
     AlterTopicRequest, ConfigEntry, CreateTopicRequest, TopicDescription, TopicSummary,
+};
+pub use ringmain_wire::native::transactions::{
+    Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,
 };

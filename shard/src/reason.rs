@@ -47,6 +47,12 @@ pub enum Reason {
     UnknownUser,
     /// Whoever asks may not do that.
     NotPermitted,
+    /// A batch that does not fit the transaction which its producer has open, or the lack of one.
+    InvalidTransactionState,
+    /// The same, for a producer that can abort its transaction and go on.
+    TransactionAbortable,
+    /// The transactional id has expired, or belongs to another producer.
+    UnknownTransaction,
 
     // The state of the broker: the same request may succeed later or elsewhere.
     /// This shard or node does not lead the partition.
@@ -67,6 +73,8 @@ pub enum Reason {
     TooFewCopies,
     /// It is stored, and on fewer copies than the topic wants.
     StoredOnTooFewCopies,
+    /// No coordinator has said of late that the partition belongs to the batch's transaction: nothing was stored.
+    NotEnrolled,
 
     // The broker cannot go on with it.
     /// The partition was found damaged and is read-only until it is repaired.
@@ -91,6 +99,7 @@ impl Reason {
                 | Self::DiskFull
                 | Self::TooFewCopies
                 | Self::StoredOnTooFewCopies
+                | Self::NotEnrolled
         )
     }
 }
@@ -118,6 +127,11 @@ impl fmt::Display for Reason {
             Self::UserExists => "the user exists",
             Self::UnknownUser => "there is no such user",
             Self::NotPermitted => "it is not permitted",
+            Self::InvalidTransactionState | Self::TransactionAbortable => {
+                "the batch does not fit its producer's transaction"
+            }
+            Self::UnknownTransaction => "the transactional id has expired, or belongs to another producer",
+            Self::NotEnrolled => "the coordinator of the transaction has not confirmed it",
             Self::NotLeader => "another node leads the partition",
             Self::UnknownLeaderEpoch => "the leader epoch is not known here yet",
             Self::FencedLeaderEpoch => "the leader epoch is outdated",

@@ -125,7 +125,9 @@ impl Recovery {
         match head.kind {
             EntryKind::Append => self.apply_append(place, head, bytes, charge),
             EntryKind::Carried => self.apply_carried(place, head, bytes, charge),
-            EntryKind::State | EntryKind::CompactedState => self.apply_state(place, head, &bytes),
+            EntryKind::State | EntryKind::CompactedState | EntryKind::TransactionalState => {
+                self.apply_state(place, head, &bytes);
+            }
             EntryKind::Truncate => {
                 self.cut_gap(id, head.offset);
                 // Of a damaged one too: its files may be gone.
@@ -297,7 +299,7 @@ impl Recovery {
         let (settled_end, end) = (state.settled_end, state.end);
         let is_known = self.known_damaged.contains(&id);
         if !is_known && self.damaged_upto.get(&id).is_some_and(|&upto| settled_end < upto) {
-            if head.kind == EntryKind::CompactedState {
+            if state.is_compacted() {
                 // Files have taken the place of those that were known: only this names them.
                 let partition = self.partition(id);
                 partition.replayed_state(state, place);

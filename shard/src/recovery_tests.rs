@@ -217,6 +217,7 @@ fn state(log_start: i64, (settled_end, end): (i64, i64), is_read_only: bool) -> 
         is_read_only,
         compacted_upto: Offset::ZERO,
         replication: None,
+        transactions: None,
     };
     Bytes::from(state.encode())
 }
@@ -362,6 +363,7 @@ fn a_damaged_partition_has_the_files_that_a_compaction_put_in_the_place_of_other
         is_read_only: false,
         compacted_upto: if segment.revision > 0 { segment.end } else { Offset::ZERO },
         replication: None,
+        transactions: None,
     };
     let mut recovery = Recovery::default();
     let put = |recovery: &mut Recovery, kind, sequence, segment: SegmentExtent| {

@@ -84,6 +84,8 @@ fn compaction(inspection: &InspectionRequest) -> Box<CompactionRequest> {
         deletions_upto: end,
         epochs,
         remembered: Vec::new(),
+        aborted: Default::default(),
+        only_aborted: false,
         now: TimestampMs(8),
         delete_retention_ms: 1_000,
         keys_max: 1_000,

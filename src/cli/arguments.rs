@@ -26,6 +26,7 @@ use super::serve::ServeArguments;
 use super::time::parse_duration;
 use super::topic::TopicVerb;
 use super::tune::TuneVerb;
+use super::txn::TxnVerb;
 use super::user::UserVerb;
 
 /// A durable message broker with one shard per core: every acknowledged record is on stable storage.
@@ -78,6 +79,12 @@ pub(super) enum Command {
     Group {
         #[command(subcommand)]
         verb: GroupVerb,
+    },
+    /// Transactions: which are open, whose they are, and ending one.
+    #[command(arg_required_else_help = true)]
+    Txn {
+        #[command(subcommand)]
+        verb: TxnVerb,
     },
     /// Users: who can log in.
     #[command(arg_required_else_help = true)]

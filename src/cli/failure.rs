@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use ringmain_client::driver::PORT_DEFAULT;
-use ringmain_client::{ClientError, Endpoint};
+use ringmain_client::{ClientError, Endpoint, TransactionErrorCode};
 use ringmain_wire::native::errors::ErrorCode;
 use serde::Serialize;
 
@@ -242,6 +242,15 @@ impl From<ClientError> for Failure {
             }
             _ if error.is_not_permitted() => {
                 Self::passed_on(EXIT_FAILED, "not_permitted", &error.to_string())
+            }
+            ClientError::CommitUnknown { .. } => {
+                Self::passed_on(EXIT_FAILED, "commit_unknown", &error.to_string())
+            }
+            ClientError::Transaction { code: TransactionErrorCode::UnknownId, .. } => {
+                Self::failed("unknown_transactional_id", error.to_string())
+            }
+            ClientError::Transaction { code: TransactionErrorCode::InvalidTimeout, .. } => {
+                Self::usage(error.to_string())
             }
             ClientError::Group { code, .. } => Self::passed_on(EXIT_FAILED, code.name(), &error.to_string()),
             _ => Self::passed_on(EXIT_FAILED, error.code().name(), &error.to_string()),

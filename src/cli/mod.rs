@@ -29,6 +29,7 @@ mod time;
 mod topic;
 mod tracing_setup;
 mod tune;
+mod txn;
 mod user;
 
 use std::ffi::OsString;
@@ -66,6 +67,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Demo(demo) => demo::run(&demo, output.format),
         Command::Topic { verb } => topic::run(verb, output.format),
         Command::Group { verb } => group::run(&verb, output.format),
+        Command::Txn { verb } => txn::run(&verb, output.format),
         Command::User { verb } => user::run(&verb, output.format),
         Command::Acl { verb } => acl::run(&verb, output.format),
         Command::Quota { verb } => quota::run(&verb, output.format),

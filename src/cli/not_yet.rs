@@ -12,8 +12,6 @@ use super::topic::TopicVerb;
 #[derive(Debug, Subcommand)]
 pub(super) enum NotYet {
     #[command(hide = true)]
-    Txn(Ignored),
-    #[command(hide = true)]
     Mirror(Ignored),
     #[command(hide = true)]
     Dr(Ignored),
@@ -45,6 +43,7 @@ pub(super) fn find(command: &Command) -> Option<String> {
         | Command::Topic { .. }
         | Command::Cluster { .. }
         | Command::Group { .. }
+        | Command::Txn { .. }
         | Command::User { .. }
         | Command::Acl { .. }
         | Command::Quota { .. }
@@ -57,7 +56,6 @@ pub(super) fn find(command: &Command) -> Option<String> {
 impl NotYet {
     const fn name(&self) -> &'static str {
         match self {
-            Self::Txn(_) => "txn",
             Self::Mirror(_) => "mirror",
             Self::Dr(_) => "dr",
             Self::Plan(_) => "plan",

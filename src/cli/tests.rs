@@ -37,6 +37,10 @@ fn the_commands_of_the_contract_are_understood() {
         "topic produce orders -K - -D --",
         "topic consume orders -p 1,2 -p 3 --from -10 --to end -n 5 -f %o",
         "topic consume orders --from @-1h -e --format json",
+        "topic produce orders --transactional-id t --transaction-timeout 5m",
+        "txn list --open",
+        "txn describe t --format json",
+        "txn abort t",
         "bench limit --dir d",
         "bench run --target ringmain://a:1 --connections 8 --rate 500 --record-bytes 1 --batch-records 2",
         "bench run --broker a:1 --duration 60s --warm-up 5 --acks all --partitions 4 --verify",
@@ -203,8 +207,7 @@ fn help_and_version_are_no_failures() {
 #[test]
 fn what_a_later_version_understands_is_named() {
     let lines = [
-        ("txn x --y z", "`txn`"),
-        ("mirror", "`mirror`"),
+        ("mirror x --y z", "`mirror`"),
         ("dr drill", "`dr`"),
         ("plan capacity", "`plan`"),
         ("debug bundle", "`debug bundle`"),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::{Mono, Now};
@@ -142,7 +143,7 @@ impl RemoteReads {
             }
             (bytes, next) = (bytes + batch.len(), header.next_offset());
         }
-        let told = reading.told;
+        let told = reading.told.clone();
         if bytes == 0 {
             if told.error.is_some() {
                 self.forget(place);
@@ -157,7 +158,8 @@ impl RemoteReads {
             let behind = (place.0, next);
             if !rest.is_empty() && !self.readings.contains_key(&behind) {
                 self.kept_bytes += rest.len();
-                self.readings.insert(behind, Reading { told, batches: rest, ..Reading::new(until) });
+                self.readings
+                    .insert(behind, Reading { told: told.clone(), batches: rest, ..Reading::new(until) });
             }
         }
         (FetchedPart { bytes, ..told }, taken)
@@ -267,6 +269,7 @@ impl ShardHost {
         if told.error.is_none() {
             // Whoever reads there has been shown all records before.
             told.high_watermark = told.high_watermark.max(part.offset);
+            told.stable_end = told.high_watermark;
         }
         (told, batches)
     }
@@ -284,7 +287,10 @@ impl ShardHost {
         else {
             return;
         };
-        let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false };
+        // A copy that wants no bytes asks how far the log is committed.
+        let is_of_copy = bytes_max == 0 && self.catalog.has_copy(from.node, partition);
+        let isolation = if is_of_copy { Isolation::Uncommitted } else { Isolation::Committed };
+        let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
         let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
         let here = LocalFetch {
             asker: Asker::Peer(from, request),
@@ -298,8 +304,8 @@ impl ShardHost {
     }
 
     /// Tells another node what was read for it.
-    pub(crate) fn answer_read(&mut self, to: Peer, request: u64, part: FetchedPart, batches: Vec<Bytes>) {
-        let FetchedPart { error, high_watermark, log_start, .. } = part;
+    pub(crate) fn answer_read(&mut self, to: Peer, request: u64, part: &FetchedPart, batches: Vec<Bytes>) {
+        let &FetchedPart { error, high_watermark, log_start, .. } = part;
         let body =
             RecordsOn { request, error: error.map_or(0, reasons::number_of), high_watermark, log_start };
         let Some(links) = &mut self.links else { return };
@@ -319,7 +325,7 @@ impl ShardHost {
             error: reasons::reason_of(error).map(behind_is_not_leading),
             high_watermark,
             log_start,
-            bytes: 0,
+            ..FetchedPart::UNHEARD
         };
         if self.handle_watermark(request, &told) {
             return;

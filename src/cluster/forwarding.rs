@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, Ticket};
 use ringmain_shard::time::{Mono, Now};
@@ -190,7 +191,7 @@ impl ShardHost {
             return Err(Reason::NotLeader);
         };
         let request = cluster.remote.next_number();
-        let OffsetWanted { partition, leader_epoch, position } = wanted;
+        let OffsetWanted { partition, leader_epoch, position, .. } = wanted;
         let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
         let sent = links.send(peer, encode(Kind::Find, &body, []));
         sent.map_err(|_| Reason::NotLeader)?;
@@ -204,7 +205,13 @@ impl ShardHost {
         let Ok(FindOn { request, partition, leader_epoch, sought }) = frame::decode(frame.body) else {
             return;
         };
-        let wanted = OffsetWanted { partition, leader_epoch, position: position_of(sought) };
+        // For a native client: Kafka's come here themselves.
+        let wanted = OffsetWanted {
+            partition,
+            leader_epoch,
+            position: position_of(sought),
+            isolation: Isolation::Committed,
+        };
         self.list_offsets_here(Asker::Peer(from, request), vec![(0, wanted)], effects);
     }
 

@@ -181,6 +181,7 @@ impl ShardHost {
     /// Another shard of this node has learnt who leads its partitions.
     pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
         self.groups.note_moved();
+        self.transactions.note_moved();
         if let Some(cluster) = &mut self.cluster {
             changes.iter().for_each(|change| cluster.leaders.note(change));
         }
@@ -209,6 +210,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.cluster else { return };
         changes.iter().for_each(|change| cluster.leaders.note(change));
         self.groups.note_moved();
+        self.transactions.note_moved();
         let others = (0..self.identity.shards).map(ShardId).filter(|&shard| shard != self.identity.shard);
         for to in others {
             self.peers.metadata_post.push(to, MetadataPost::Leaders { changes: changes.clone() });
@@ -307,6 +309,7 @@ mod tests {
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
         host.store.create(partition);
         let part = FetchPart {
+            isolation: ringmain_shard::partition::Isolation::Committed,
             partition,
             offset: Offset::ZERO,
             bytes_max: 1_000,

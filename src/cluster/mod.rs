@@ -210,6 +210,8 @@ impl ShardHost {
             Kind::ShardPorts => self.handle_shard_ports(from, frame),
             Kind::AskGroup => self.handle_group_asked(now, from, frame, effects),
             Kind::GroupAnswered => self.handle_group_answered(frame),
+            Kind::AskTransaction => self.handle_transaction_asked(from, frame),
+            Kind::TransactionAnswered => self.handle_transaction_answered(frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
             Kind::GivenUp => cluster.replicas.handle_given_up(now.mono, from),
             Kind::Reached => self.handle_reached(from, frame),

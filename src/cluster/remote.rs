@@ -7,6 +7,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use super::distant::Place;
 use super::forwarding::undecided;
@@ -15,6 +16,7 @@ use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};
 use crate::metadata::controller::Origin;
 use crate::peer::Peer;
+use crate::transactions::host::Origin as TransactionOrigin;
 
 /// A request to one shard of another node, by what waits for its answer here.
 #[derive(Debug)]
@@ -38,6 +40,8 @@ pub(crate) enum RemoteRequest {
     Watermark(PartitionId),
     /// A client's request about groups.
     Group(WaitingForGroup),
+    /// Something about a transaction.
+    Transaction(TransactionOrigin),
 }
 
 /// All that have not ended.
@@ -139,6 +143,11 @@ impl ShardHost {
         self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Group(_)), effects);
     }
 
+    /// Nor for transactions.
+    pub(crate) fn give_up_transaction_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Transaction(_)), effects);
+    }
+
     fn give_up_where(
         &mut self,
         now: Mono,
@@ -185,6 +194,9 @@ impl ShardHost {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.watermarks.forget(partition, number);
                 }
+            }
+            RemoteRequest::Transaction(origin) => {
+                self.transactions.answer(origin, TransactionErrorCode::NotLeader);
             }
             RemoteRequest::Group(waiting) => self.handle_group_unanswered(waiting),
         }

@@ -81,6 +81,7 @@ impl ShardHost {
         }
         self.catalog = Catalog::default();
         self.groups.note_moved();
+        self.transactions.note_moved();
     }
 }
 

@@ -369,8 +369,7 @@ impl ShardHost {
             }
             match self.readable(part) {
                 Ok(partition) => {
-                    readable +=
-                        partition.readable_bytes(part.offset, here.bytes_min - readable.min(here.bytes_min));
+                    readable += part.bytes_in(partition, here.bytes_min - readable.min(here.bytes_min));
                 }
                 Err(_) => return here.bytes_min,
             }
@@ -382,7 +381,7 @@ impl ShardHost {
     fn has_records(&self, here: &LocalFetch) -> bool {
         here.parts.iter().any(|(_, part)| {
             self.distant_bytes(part) != Ok(0)
-                || self.readable(part).is_ok_and(|partition| partition.readable_bytes(part.offset, 1) > 0)
+                || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
         })
     }
 
@@ -477,14 +476,8 @@ impl ShardHost {
                 }
             };
             has_given |= matches!(read, Ok(1..));
-            let marks = read.and_then(|bytes| self.readable(part).map(|partition| (bytes, partition)));
-            let fetched_part = match marks {
-                Ok((bytes, partition)) => FetchedPart {
-                    error: None,
-                    high_watermark: partition.high_watermark(),
-                    log_start: partition.log_start(),
-                    bytes,
-                },
+            let fetched_part = match read.and_then(|_| self.readable(part)) {
+                Ok(partition) => part.fetched(partition, &mut batches),
                 Err(code) => {
                     batches.clear();
                     self.fetch_error(part.partition, code)
@@ -492,7 +485,7 @@ impl ShardHost {
             };
             if let Asker::Peer(peer, request) = here.asker {
                 // What is sent to another node waits on its connection, which has a bound of its own.
-                self.answer_read(peer, request, fetched_part, batches);
+                self.answer_read(peer, request, &fetched_part, batches);
                 continue;
             }
             self.lending.lend(batches.iter().map(Bytes::len).sum());
@@ -517,7 +510,7 @@ impl ShardHost {
         one_at_least: bool,
         batches: &mut Vec<Bytes>,
     ) -> Result<usize, Reason> {
-        if part.offset > self.readable(part)?.high_watermark() {
+        if part.offset >= self.readable(part)?.end_for(part.isolation) {
             return Ok(0);
         }
         match self.store.read_records(part.partition, part.offset, room, one_at_least, batches)? {
@@ -530,6 +523,7 @@ impl ShardHost {
         match self.store.partition(id) {
             Some(partition) => FetchedPart {
                 high_watermark: partition.high_watermark(),
+                stable_end: partition.stable_end(),
                 log_start: partition.log_start(),
                 ..FetchedPart::failed(code)
             },

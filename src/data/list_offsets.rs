@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::vec;
 
 use ringmain_shard::effect::{Effect, Effects};
-use ringmain_shard::partition::Partition;
+use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, TimeWanted};
 use ringmain_shard::time::Mono;
@@ -78,6 +78,7 @@ pub(crate) struct TimeSearch {
     place: usize,
     partition: PartitionId,
     timestamp: TimestampMs,
+    isolation: Isolation,
 }
 
 impl ShardHost {
@@ -178,7 +179,7 @@ impl ShardHost {
         wanted: OffsetWanted,
         effects: &mut Effects<Mail>,
     ) -> Option<Listed> {
-        let OffsetWanted { partition, leader_epoch, position } = wanted;
+        let OffsetWanted { partition, leader_epoch, position, isolation } = wanted;
         self.adjust_first([partition]);
         if self.catalog.topic_of(partition).is_none() {
             return Some(Err(self.why_unknown()));
@@ -218,7 +219,7 @@ impl ShardHost {
         }
         let timestamp = match position {
             Position::End | Position::KnownEnd => {
-                return Some(self.found_end(partition, here.high_watermark()));
+                return Some(self.found_end(partition, here.end_for(isolation)));
             }
             Position::Start => return Some(self.found_end(partition, here.log_start())),
             Position::EpochEnd(epoch) => return Some(Ok(epoch_end(here, epoch))),
@@ -230,7 +231,7 @@ impl ShardHost {
             Position::Time(time) if time.get() < 0 => return Some(Err(Reason::InvalidRequest)),
             Position::Time(time) => time,
         };
-        self.search_time(TimeSearch { share, place, partition, timestamp }, None, effects);
+        self.search_time(TimeSearch { share, place, partition, timestamp, isolation }, None, effects);
         None
     }
 
@@ -242,7 +243,7 @@ impl ShardHost {
 
     /// Looks for the first record of a time: in segments behind the one based at `behind`, then in memory.
     fn search_time(&mut self, search: TimeSearch, behind: Option<Offset>, effects: &mut Effects<Mail>) {
-        let TimeSearch { share, place, partition: id, timestamp } = search;
+        let TimeSearch { share, place, partition: id, timestamp, .. } = search;
         let number = self.requests.insert(Waiting::TimeSearch(search));
         let wanted = TimeWanted { timestamp, behind, decompressed_bytes_max: DECOMPRESSED_BYTES_MAX };
         let listed = match self.store.find_timestamp_in_segment(ticket(number, 0), id, wanted, effects) {
@@ -251,7 +252,7 @@ impl ShardHost {
                 let partition = self.store.partition(id);
                 let found = partition
                     .and_then(|partition| partition.find_timestamp(timestamp, DECOMPRESSED_BYTES_MAX));
-                self.found(id, found)
+                self.found_time(search, found)
             }
             Err(code) => Err(code),
         };
@@ -268,11 +269,11 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::TimeSearch(search)) = self.requests.remove(number) else { return };
-        let TimeSearch { share, place, partition, .. } = search;
+        let TimeSearch { share, place, .. } = search;
         match result {
             Ok(Found::Time(None)) => self.search_time(search, Some(base), effects),
             Ok(Found::Time(found)) => {
-                let listed = self.found(partition, found);
+                let listed = self.found_time(search, found);
                 self.handle_listed(share, place, listed, effects);
             }
             // Retention took the segment, or a cut did: the records that are left are looked through anew.
@@ -280,6 +281,12 @@ impl ShardHost {
             Ok(other) => unreachable!("looked for a time and found {other:?}"),
             Err(code) => self.handle_listed(share, place, Err(code), effects),
         }
+    }
+
+    /// A record that its reader is not shown yet counts as not found.
+    fn found_time(&self, search: TimeSearch, found: Option<(Offset, TimestampMs)>) -> Listed {
+        let end = self.store.partition(search.partition).map(|partition| partition.end_for(search.isolation));
+        self.found(search.partition, found.filter(|(offset, _)| end.is_none_or(|end| *offset < end)))
     }
 
     fn found_end(&self, id: PartitionId, end: Offset) -> Listed {
@@ -409,7 +416,12 @@ mod tests {
         host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(2), leader: Some(NodeId(1)) }]);
         assert_eq!(host.led_elsewhere(partition), Ok(None), "that is what was known before");
         let mut ask = |position| {
-            let wanted = OffsetWanted { partition, leader_epoch: LeaderEpoch(-1), position };
+            let wanted = OffsetWanted {
+                partition,
+                leader_epoch: LeaderEpoch(-1),
+                position,
+                isolation: Isolation::Committed,
+            };
             host.list_offset_here(Asker::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
         };
         assert_eq!(ask(Position::End), Some(Err(Reason::NotLeader)));

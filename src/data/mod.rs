@@ -18,11 +18,16 @@ mod timestamps;
 use core::time::Duration;
 
 use bytes::Bytes;
+use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
+use ringmain_wal::state::AbortedTransaction;
+use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 pub(crate) use order::Order;
+
+use crate::transactions::host::Sender;
 
 /// Why one part of a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,11 +99,22 @@ pub enum Acks {
     All,
 }
 
+/// What a batch may belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Within {
+    /// To no transaction: its request names none.
+    Nothing,
+    /// To one, of which its coordinator has said there that the partition belongs to it, if it was asked.
+    Transaction(Option<CoordinatorPosition>),
+}
+
 /// One batch for one partition, as its client sent it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProducePart<'a> {
     pub(crate) partition: PartitionId,
     pub(crate) order: Order,
+    /// Where its request names a transactional id.
+    pub(crate) sender: Option<&'a Sender>,
     pub(crate) batch: &'a [u8],
 }
 
@@ -111,6 +127,8 @@ pub struct ForwardedBatch {
     pub partition: PartitionId,
     /// Who keeps it in order.
     pub order: Order,
+    /// Where its request names a transactional id.
+    pub sender: Option<Sender>,
     /// As the client sent it.
     pub batch: Bytes,
 }
@@ -161,15 +179,47 @@ pub struct FetchPart {
     pub leader_epoch: LeaderEpoch,
     /// The client reads from leaders only, as Kafka's do: beyond what its leader has there is nothing for it.
     pub from_leader: bool,
+    /// What it wants to see of transactions.
+    pub isolation: Isolation,
+}
+
+impl FetchPart {
+    /// Bytes that its reader could be given, counted no further than `enough`.
+    fn bytes_in(&self, partition: &Partition, enough: usize) -> usize {
+        let is_held_back = self.offset >= partition.end_for(self.isolation);
+        if is_held_back { 0 } else { partition.readable_bytes(self.offset, enough) }
+    }
+
+    /// Leaves of `batches`, which were read for it, what is for its reader, and tells of them.
+    fn fetched(&self, partition: &Partition, batches: &mut Vec<Bytes>) -> FetchedPart {
+        let (aborted, stable_end) = (partition.isolate(self.isolation, batches), partition.stable_end());
+        FetchedPart {
+            error: None,
+            // For who knows nothing of transactions, nothing is committed behind one that is open.
+            high_watermark: if self.isolation == Isolation::Committed {
+                stable_end
+            } else {
+                partition.high_watermark()
+            },
+            stable_end,
+            aborted,
+            log_start: partition.log_start(),
+            bytes: batches.iter().map(Bytes::len).sum(),
+        }
+    }
 }
 
 /// What was read from one partition, but for the bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedPart {
     /// Why nothing was read.
     pub error: Option<Reason>,
     /// Records below this offset are committed; -1 where that is unknown.
     pub high_watermark: Offset,
+    /// Those below this one belong to no transaction that is open; -1 where that is unknown.
+    pub stable_end: Offset,
+    /// Transactions whose records the reader has to drop, by their first offsets.
+    pub aborted: Vec<AbortedTransaction>,
     /// First offset that is still stored; -1 where that is unknown.
     pub log_start: Offset,
     /// Bytes of whole batches.
@@ -178,11 +228,17 @@ pub struct FetchedPart {
 
 impl FetchedPart {
     /// Before its shard has read anything.
-    pub(crate) const UNHEARD: Self =
-        Self { error: None, high_watermark: Offset(-1), log_start: Offset(-1), bytes: 0 };
+    pub(crate) const UNHEARD: Self = Self {
+        error: None,
+        high_watermark: Offset(-1),
+        stable_end: Offset(-1),
+        aborted: Vec::new(),
+        log_start: Offset(-1),
+        bytes: 0,
+    };
 
     /// Nothing is known of the partition here.
-    pub(crate) const fn failed(reason: Reason) -> Self {
+    pub(crate) fn failed(reason: Reason) -> Self {
         Self { error: Some(reason), ..Self::UNHEARD }
     }
 }
@@ -196,6 +252,8 @@ pub struct OffsetWanted {
     pub leader_epoch: LeaderEpoch,
     /// What to find there.
     pub position: Position,
+    /// Whether it ends for the client where a transaction is open.
+    pub isolation: Isolation,
 }
 
 /// A place in a partition.

@@ -19,7 +19,7 @@ use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, ProducerEpoch, ProducerId, ProducerSequence};
 
 use super::produce::Begun;
-use super::{Acks, PartError};
+use super::{Acks, PartError, Within};
 use crate::host::ShardHost;
 use crate::metadata::controller::NAME_BYTES_MAX;
 
@@ -144,6 +144,13 @@ impl Refusals {
         }
     }
 
+    /// A batch is refused on its partition's shard, before the partition hears of it.
+    pub(crate) fn note_at_partition(&mut self, now: Mono, partition: PartitionId, batch: &[u8]) {
+        if let Some(header) = idempotent(batch) {
+            self.of_partitions.note(now, partition, &header);
+        }
+    }
+
     /// Whether a client's batch stands behind one that was refused so.
     pub(crate) fn is_behind(
         &mut self,
@@ -162,11 +169,11 @@ impl Refusals {
 
 impl ShardHost {
     /// Appends a batch to a partition of this shard, unless one in front of it was refused.
-    pub(super) fn produce_in_order(
+    pub(crate) fn produce_in_order(
         &mut self,
         now: Now,
         partition: PartitionId,
-        (acks, order): (Acks, Order),
+        (acks, order, within): (Acks, Order, Within),
         batch: &[u8],
         ticket: Ticket,
     ) -> Begun {
@@ -175,11 +182,11 @@ impl ShardHost {
             Order::ByClient => None,
         };
         let Some((header, is_behind)) = numbered else {
-            return self.produce_here(now, partition, (acks, order), batch, ticket);
+            return self.produce_here(now, partition, (acks, order, within), batch, ticket);
         };
         let is_behind = self.refusals.of_partitions.is_behind(now.mono, partition, &header) || is_behind;
         let order = Order::ByBroker { is_behind };
-        let mut begun = self.produce_here(now, partition, (acks, order), batch, ticket);
+        let mut begun = self.produce_here(now, partition, (acks, order, within), batch, ticket);
         if let Some(Err(error)) = &mut begun.result {
             match error.reason {
                 Reason::OutOfOrderSequence | Reason::UnknownProducer if is_behind => {

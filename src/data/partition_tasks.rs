@@ -4,9 +4,12 @@
 use std::collections::BTreeMap;
 
 use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
-use ringmain_wire::ids::{Offset, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, ShardId};
+use ringmain_wire::ids::{
+    LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, ShardId,
+};
 
 use super::PartError;
 use crate::host::ShardHost;
@@ -31,8 +34,42 @@ pub enum PartitionTask {
 pub enum TaskDone {
     /// The first offset that is left.
     LogStart(Offset),
-    /// Those that may go on, with the last sequence that each has used.
-    Producers(Vec<(ProducerId, ProducerEpoch, ProducerSequence)>),
+    /// Those that may go on.
+    Producers(Vec<ProducerTold>),
+}
+
+/// A producer as a partition remembers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerTold {
+    pub(crate) producer: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+    /// The last one that it has used in that epoch, or -1.
+    pub(crate) sequence: ProducerSequence,
+    /// That of its last marker, or -1.
+    pub(crate) coordinator_epoch: LeaderEpoch,
+    /// Where its open transaction begins.
+    pub(crate) open_since: Option<Offset>,
+}
+
+/// The producers of which a partition remembers batches or an open transaction.
+fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
+    let transactions = partition.transactions();
+    let mut known: BTreeMap<_, _> =
+        transactions.open().map(|open| (open.producer, (open.epoch, None))).collect();
+    let numbered = partition.producers().snapshot().into_iter();
+    known.extend(numbered.map(|it| (it.producer, (it.epoch, it.batches.last().map(|batch| batch.last)))));
+    let told = |(producer, (epoch, sequence)): (ProducerId, (ProducerEpoch, Option<ProducerSequence>))| {
+        let marker = transactions.last_marker(producer);
+        let newest = marker.map_or(epoch, |marker| marker.epoch.max(epoch));
+        ProducerTold {
+            producer,
+            epoch: newest,
+            sequence: sequence.filter(|_| newest == epoch).unwrap_or(ProducerSequence(-1)),
+            coordinator_epoch: marker.map_or(LeaderEpoch(-1), |marker| marker.decided.epoch),
+            open_since: transactions.open_of(producer).map(|open| open.first),
+        }
+    };
+    known.into_iter().map(told).collect()
 }
 
 /// The same, or why nothing did.
@@ -130,13 +167,7 @@ impl ShardHost {
         }
         let partition = self.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
         match task {
-            PartitionTask::TellProducers => {
-                let producers = partition.producers().snapshot().into_iter();
-                let told = producers.filter_map(|producer| {
-                    Some((producer.producer, producer.epoch, producer.batches.last()?.last))
-                });
-                Ok(Some(TaskDone::Producers(told.collect())))
-            }
+            PartitionTask::TellProducers => Ok(Some(TaskDone::Producers(producers_of(partition)))),
             PartitionTask::DeleteBefore(offset) => {
                 let offset = offset.unwrap_or(partition.high_watermark());
                 let log_start = partition.log_start();

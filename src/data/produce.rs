@@ -13,7 +13,7 @@ use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 
 use super::records::{RecordRules, refuse_batch};
 use super::timestamps::TimeLimits;
-use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart};
+use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
 use crate::access::permissions::Operation;
 use crate::host::ShardHost;
 use crate::host::connection::Connection;
@@ -54,11 +54,11 @@ pub(crate) struct RemoteProduce {
 }
 
 /// What is known of a batch at once.
-pub(super) struct Begun {
+pub(crate) struct Begun {
     /// `None`: its ticket completes when it is durable.
-    pub(super) result: Option<Result<Appended, PartError>>,
-    append_time: Option<TimestampMs>,
-    log_start: Offset,
+    pub(crate) result: Option<Result<Appended, PartError>>,
+    pub(crate) append_time: Option<TimestampMs>,
+    pub(crate) log_start: Offset,
 }
 
 impl ShardHost {
@@ -109,7 +109,7 @@ impl ShardHost {
             is_portion,
         }));
         let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
-        for (place, ProducePart { partition, order, batch }) in parts.enumerate() {
+        for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
             if is_for_leader && self.is_left_to_others(partition) {
                 self.handle_produced(now.mono, number, place, Err(Reason::NotLeader.into()));
                 continue;
@@ -122,8 +122,14 @@ impl ShardHost {
             }
             let owner = self.owner(partition);
             if owner == here || is_too_large(batch) {
-                let Begun { result, append_time, log_start } =
-                    self.produce_in_order(now, partition, (acks, order), batch, ticket(number, place));
+                let Begun { result, append_time, log_start } = self.produce_for_sender(
+                    now,
+                    partition,
+                    (acks, order),
+                    sender,
+                    batch,
+                    ticket(number, place),
+                );
                 if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
                     let part = &mut producing.parts[place];
                     (part.append_time, part.log_start) = (append_time, log_start);
@@ -133,8 +139,14 @@ impl ShardHost {
                 }
             } else {
                 let place = u32::try_from(place).expect("requests have fewer parts");
-                let batch = Bytes::copy_from_slice(batch);
-                forwarded.entry(owner).or_default().push(ForwardedBatch { place, partition, order, batch });
+                let (sender, batch) = (sender.cloned(), Bytes::copy_from_slice(batch));
+                forwarded.entry(owner).or_default().push(ForwardedBatch {
+                    place,
+                    partition,
+                    order,
+                    sender,
+                    batch,
+                });
             }
         }
         for (owner, batches) in forwarded {
@@ -164,9 +176,17 @@ impl ShardHost {
         let number = self.requests.next_number();
         let mut missing = 0;
         let mut parts = Vec::with_capacity(batches.len());
-        for (place, ForwardedBatch { place: theirs, partition, order, batch }) in batches.iter().enumerate() {
-            let Begun { result, append_time, log_start } =
-                self.produce_in_order(now, *partition, (acks, *order), batch, ticket(number, place));
+        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch }) in
+            batches.iter().enumerate()
+        {
+            let Begun { result, append_time, log_start } = self.produce_for_sender(
+                now,
+                *partition,
+                (acks, *order),
+                sender.as_ref(),
+                batch,
+                ticket(number, place),
+            );
             missing += usize::from(result.is_none());
             let result = result.unwrap_or(ProducedPart::UNHEARD.result);
             parts.push((*theirs, ProducedPart { result, append_time, log_start }));
@@ -206,7 +226,13 @@ impl ShardHost {
         let has_copy = self.catalog.copies(partition).contains(&peer.node);
         let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
-            self.produce_here(now, partition, (acks, Order::ByClient), batch, ticket(number, 0))
+            self.produce_here(
+                now,
+                partition,
+                (acks, Order::ByClient, Within::Nothing),
+                batch,
+                ticket(number, 0),
+            )
         } else {
             // It is not sent on twice: who leads is known better where the batch came from, or soon will be.
             let result = Some(Err(Reason::NotLeader.into()));
@@ -291,7 +317,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         partition: PartitionId,
-        (acks, order): (Acks, Order),
+        (acks, order, within): (Acks, Order, Within),
         batch: &[u8],
         ticket: Ticket,
     ) -> Begun {
@@ -319,6 +345,15 @@ impl ShardHost {
             Ok(checked) => checked,
             Err(error) => return refused(error),
         };
+        let enrolled = match within {
+            Within::Transaction(enrolled) => enrolled,
+            Within::Nothing if header.is_transactional() => {
+                let message = "the batch belongs to a transaction, and its request names no transactional id"
+                    .to_owned();
+                return refused(PartError::because(Reason::InvalidTransactionState, message));
+            }
+            Within::Nothing => None,
+        };
         // Retention and searches go by the header, and some producers leave it open. Kafka writes it, too.
         let mut corrected = Vec::new();
         let has_wrong_time = rules.times.is_some() && header.max_timestamp != newest;
@@ -333,7 +368,9 @@ impl ShardHost {
         match self.led_elsewhere(partition) {
             Ok(None) => {}
             // Kafka's clients go to the leader themselves.
-            Ok(Some(_)) if order != Order::ByClient => return refused(Reason::NotLeader.into()),
+            Ok(Some(_)) if order != Order::ByClient || within != Within::Nothing => {
+                return refused(Reason::NotLeader.into());
+            }
             Ok(Some(peer)) => {
                 return match self.send_on(peer, partition, acks, batch, ticket) {
                     Ok(()) => Begun { result: None, append_time: None, log_start },
@@ -364,7 +401,7 @@ impl ShardHost {
             TimestampType::LogAppendTime => Some(now.wall),
         };
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
-        let terms = Terms { until, newcomers: order.newcomers() };
+        let terms = Terms { until, newcomers: order.newcomers(), enrolled };
         let batch = (&header, batch);
         let result = match self.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
             ProduceOutcome::Waiting => None,

@@ -149,7 +149,7 @@ pub(super) fn refuse_batch(error: BatchError) -> PartError {
         BatchError::Crc { .. } => Reason::CorruptBatch,
         // Java's producer then sends its records in smaller batches.
         BatchError::TooLarge { .. } | BatchError::Decompressed { .. } => Reason::MessageTooLarge,
-        BatchError::Transactional => Reason::Unsupported,
+
         _ => Reason::InvalidBatch,
     };
     PartError::because(code, error.to_string())

@@ -7,6 +7,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::with_records;
 use ringmain_shard::store::{Found, Read, ReadCompletion};
 use ringmain_shard::time::Mono;
+use ringmain_wire::ids::Offset;
 
 use super::FetchPart;
 use crate::host::ShardHost;
@@ -36,7 +37,7 @@ impl FetchReading {
 impl ShardHost {
     /// Whether the records that a part of a fetch wants next lie only in a segment.
     pub(crate) fn lies_in_segment(&self, part: &FetchPart) -> bool {
-        self.readable(part).is_ok()
+        self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
             && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)
     }
 
@@ -51,7 +52,8 @@ impl ShardHost {
         let room = room / places.len();
         let wanted: Vec<(usize, FetchPart)> =
             places.iter().map(|&place| (place, here.parts[place].1)).collect();
-        let reading = FetchReading { here, found: BTreeMap::new(), missing: 0, room };
+        let forgotten = wanted.iter().map(|(place, part)| (*place, self.last_forgotten(part))).collect();
+        let reading = FetchReading { here, found: BTreeMap::new(), forgotten, missing: 0, room };
         self.lending.lend(reading.set_aside_bytes());
         let number = self.requests.insert(Waiting::FetchReading(reading));
         for (place, part) in wanted {
@@ -119,6 +121,7 @@ impl ShardHost {
                 self.requests.remove(number);
                 self.handle_groups_read(partition, result);
             }
+            Some(Waiting::ForTransaction(_)) => self.handle_read_for_transaction(number, result),
             other => unreachable!("a read ended that nobody waits for: {other:?}"),
         }
     }
@@ -129,8 +132,7 @@ impl ShardHost {
         if self.lies_in_segment(&part) {
             return self.read_segment_for(number, place, part, room, effects);
         }
-        let is_at_end =
-            self.readable(&part).is_ok_and(|partition| partition.readable_bytes(part.offset, 1) == 0);
+        let is_at_end = self.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
         // Our own clients count on from such batches, and so learn that they have come to the end. Kafka's ask again, or read again what they had.
         if is_at_end
             && !part.from_leader
@@ -155,12 +157,25 @@ impl ShardHost {
     /// A share of a fetch all of whose reads have ended.
     fn take_read(&mut self, number: RequestNumber) -> Option<FetchReading> {
         let is_over = matches!(self.requests.get_mut(number), Some(Waiting::FetchReading(reading)) if reading.missing == 0);
-        let Some(Waiting::FetchReading(reading)) = is_over.then(|| self.requests.remove(number)).flatten()
+        let Some(Waiting::FetchReading(mut reading)) =
+            is_over.then(|| self.requests.remove(number)).flatten()
         else {
             return None;
         };
         self.lending.give_back(reading.set_aside_bytes());
+        for (place, forgotten) in &reading.forgotten {
+            // It may have records of which nobody knows any more that they are aborted. Its reader asks again.
+            if self.last_forgotten(&reading.here.parts[*place].1) != *forgotten
+                && let Some(Ok(batches)) = reading.found.get_mut(place)
+            {
+                batches.clear();
+            }
+        }
         Some(reading)
+    }
+
+    fn last_forgotten(&self, part: &FetchPart) -> Option<Offset> {
+        self.store.partition(part.partition)?.transactions().last_forgotten()
     }
 }
 

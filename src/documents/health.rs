@@ -1,9 +1,10 @@
 //! Whether a node is as it should be.
 
+use ringmain_client::TransactionDescription;
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
 use ringmain_wire::native::messages::{ShardStats, StatsResponse};
 
-use super::answers;
+use super::{TransactionDocument, answers};
 use crate::cluster::behind::of_counter;
 use crate::cluster::health::{catching_up_words, full_disk_words, leaderless_words, under_replicated_words};
 use crate::plural::{agreeing, counted};
@@ -36,6 +37,12 @@ answers! {
 }
 
 impl HealthDocument {
+    /// The same with those of the `open` transactions that hold readers back for too long.
+    pub(crate) fn with_transactions(mut self, open: Vec<TransactionDescription>) -> Self {
+        self.problems.extend(open.into_iter().filter_map(|told| TransactionDocument::new(told).problem()));
+        Self { healthy: self.problems.is_empty(), ..self }
+    }
+
     pub(crate) fn new(stats: &StatsResponse, cluster: Option<&ClusterDescription>) -> Self {
         let reported = cluster.iter().flat_map(|cluster| &cluster.problems).cloned();
         let is_reported = cluster.is_some();

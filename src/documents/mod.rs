@@ -10,6 +10,7 @@ mod quota;
 mod record;
 mod schema;
 mod topic;
+mod transaction;
 mod user;
 
 pub(crate) use self::acl::{AclDocument, AclsDocument, TrialDocument};
@@ -26,4 +27,5 @@ pub(crate) use self::schema::{Field, Schema, answers, requests, schema_of};
 pub(crate) use self::topic::{
     DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, durability,
 };
+pub(crate) use self::transaction::{AbortedDocument, TransactionDocument, TransactionsDocument};
 pub(crate) use self::user::{DeletedUsersDocument, UserDocument, UsersDocument};

@@ -12,8 +12,8 @@ use super::journal::{Entry, Then};
 use super::offsets::Offsets;
 use super::record::{Record, TEXT_BYTES_MAX};
 use super::{
-    Answer, Caller, CommitOffset, CommitOffsets, Committed, GROUP_BYTES_MAX, GroupError, Name, Request,
-    Ticket, TopicShape, Topics,
+    Answer, Caller, CommitOffset, CommitOffsets, Committed, Enrolment, GROUP_BYTES_MAX, GroupError, Name,
+    Request, Ticket, TopicShape, Topics,
 };
 
 /// So many are looked at in one go.
@@ -72,18 +72,20 @@ impl Coordinator {
         now: Now,
         ticket: Ticket,
         commit: CommitOffsets,
+        transaction: Option<Enrolment>,
         topics: &dyn Topics,
-    ) -> Result<(), GroupError> {
+    ) {
         if commit.from.group.len() > TEXT_BYTES_MAX {
-            return Err(GroupError::InvalidName);
+            return self.answer(ticket, Answer::Commit(Err(GroupError::InvalidName)));
         }
         let mut commit = Commit::new(now, ticket, commit);
+        commit.entry.transaction = transaction;
         self.look_at_offsets(now, &mut commit, topics);
-        if commit.offsets.len() == 0 {
-            return self.finish_commit(now, commit);
+        if commit.offsets.len() > 0 {
+            self.commits.push_back(commit);
+        } else if let Err(error) = self.finish_commit(now, commit) {
+            self.answer(ticket, Answer::Commit(Err(error)));
         }
-        self.commits.push_back(commit);
-        Ok(())
     }
 
     /// Goes on with the next commit of many offsets.
@@ -160,8 +162,16 @@ impl Coordinator {
     /// Writes all of them down that can be kept, if whoever commits them may.
     fn finish_commit(&mut self, now: Now, commit: Commit) -> Result<(), GroupError> {
         let Commit { ticket, from, group: name, results, partitions, mut growth, entry, .. } = commit;
-        let checked =
-            self.with_group(now, &name, |group, cx| group.check_commit(cx, &from, partitions.into_iter()));
+        let checked = self.with_group(now, &name, |group, cx| {
+            match group.check_commit(cx, &from, partitions.into_iter()) {
+                // Older producers do not know whose offsets they commit. And whoever gets a partition in a rebalance waits for the transaction.
+                Err(_) if entry.transaction.is_some() && from.generation < 0 && from.member.is_empty() => {
+                    Ok(())
+                }
+                Err(GroupError::Rebalancing) if entry.transaction.is_some() => Ok(()),
+                checked => checked,
+            }
+        });
         let held = match checked {
             Some(checked) => {
                 checked?;

@@ -14,6 +14,7 @@ use super::journal::{Append, AppendNumber, Entry, Then};
 use super::member_ids::MemberIds;
 use super::membership::Membership;
 use super::offsets::Offsets;
+use super::pending::Pending;
 use super::record::Record;
 use super::retention::{PendingChange, Sweep};
 use super::timers::Timer;
@@ -41,6 +42,7 @@ pub struct Coordinator {
     pub(super) topic_changes: Vec<PendingChange>,
     /// Offsets of which the log may have others.
     pub(super) doubts: BTreeSet<OffsetPlace>,
+    pub(super) pending: Pending,
     /// Groups that may have a leader which does not see when a topic grows.
     may_miss_growth: BTreeSet<Name>,
     ids: MemberIds,
@@ -75,6 +77,7 @@ impl Coordinator {
             sweep: Sweep::default(),
             topic_changes: Vec::new(),
             doubts: BTreeSet::new(),
+            pending: Pending::default(),
             may_miss_growth: BTreeSet::new(),
             ids: MemberIds::new(seed),
             topic_log: TopicLog::default(),
@@ -97,7 +100,7 @@ impl Coordinator {
 
     /// Memory that its groups hold, in bytes.
     pub fn held_bytes(&self) -> usize {
-        self.held_bytes
+        self.held_bytes + self.pending.bytes()
     }
 
     /// How much more memory groups may take from now on. At the limit members, groups and offsets are refused that are new.
@@ -143,11 +146,11 @@ impl Coordinator {
                 self.answer(ticket, Answer::Heartbeat(heard.unwrap_or(Err(GroupError::UnknownMember))));
             }
             Request::Leave(leave) => self.leave(now, ticket, leave),
-            Request::Commit(commit) => {
-                if let Err(error) = self.commit(now, ticket, commit, topics) {
-                    self.answer(ticket, Answer::Commit(Err(error)));
-                }
+            Request::Commit(commit) => self.commit(now, ticket, commit, None, topics),
+            Request::CommitInTransaction(enrolment, commit) => {
+                self.commit(now, ticket, commit, Some(enrolment), topics);
             }
+            Request::EndTransaction(marker) => self.follow_all(now, Then::EndTransaction(ticket, marker)),
             Request::FetchOffsets(fetch) => {
                 let has_news = self.catch_up(now, &fetch.group, topics);
                 let offsets = self.fetch(&fetch);
@@ -355,14 +358,18 @@ impl Coordinator {
     }
 
     pub(super) fn fetch(&self, fetch: &FetchOffsets) -> Result<Vec<TopicOffsets>, GroupError> {
-        let Some(group) = self.groups.get(fetch.group.as_str()) else {
-            return Ok(Offsets::default().fetch(fetch));
-        };
-        if let (Some(consumers), Some((member, epoch))) = (&group.consumers, &fetch.member) {
+        let group = self.groups.get(fetch.group.as_str());
+        if let (Some(consumers), Some((member, epoch))) =
+            (group.and_then(|it| it.consumers.as_ref()), &fetch.member)
+        {
             let from = Caller { member: member.clone(), generation: *epoch, ..Caller::default() };
             consumers.check_caller(&from)?;
         }
-        Ok(group.offsets.fetch(fetch))
+        let mut topics = group.map_or(&Offsets::default(), |group| &group.offsets).fetch(fetch);
+        if fetch.wants_stable {
+            self.note_unstable(&fetch.group, &mut topics);
+        }
+        Ok(topics)
     }
 
     fn delete_offsets(&mut self, now: Now, ticket: Ticket, delete: DeleteOffsets) -> Result<(), GroupError> {
@@ -378,7 +385,7 @@ impl Coordinator {
         };
         let name = Name::from(delete.group);
         let coming = self.out.journal.unsettled_of(&name).filter_map(Record::offset_place);
-        let coming: BTreeSet<OffsetPlace> = coming.collect();
+        let coming: BTreeSet<OffsetPlace> = coming.chain(self.pending.of(&name).cloned()).collect();
         let mut records = Vec::new();
         let results = delete.partitions.into_iter().map(|(topic, partition)| {
             if is_read(&topic) {
@@ -419,6 +426,7 @@ impl Coordinator {
         let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
         let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
         let coming = self.out.journal.unsettled_of(name).filter_map(Record::offset_place);
+        let coming = coming.chain(self.pending.of(name).cloned());
         held.chain(coming.map(|(_, topic, partition)| (topic, partition))).collect()
     }
 

@@ -33,7 +33,7 @@ impl Coordinator {
         let coming = self.out.journal.unsettled().filter_map(Record::offset_place);
         let coming: BTreeSet<OffsetPlace> = coming.collect();
         for place in core::mem::take(&mut self.doubts) {
-            if coming.contains(&place) {
+            if coming.contains(&place) || self.pending.has(&place) {
                 // It would stand behind that, and take it back.
                 self.doubt(now, place);
                 continue;

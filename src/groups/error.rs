@@ -61,6 +61,8 @@ pub enum GroupError {
     NotPermitted,
     /// Whoever asks may not know of a topic that the group reads, or is to read.
     HiddenTopic,
+    /// The transaction was aborted, and its producer fenced.
+    FencedProducer,
 }
 
 impl GroupError {
@@ -95,6 +97,7 @@ impl GroupError {
             Self::InvalidPattern => 128,
             Self::NotPermitted => 30,
             Self::HiddenTopic => 29,
+            Self::FencedProducer => 47,
         }
     }
 }
@@ -132,7 +135,8 @@ impl fmt::Display for GroupError {
             Self::StaleMemberEpoch => "the member has gone on to another epoch",
             Self::InvalidPattern => "the pattern of topics is no regular expression of RE2, or too large",
             Self::NotPermitted => "that is not permitted with this group",
-            // In Kafka's words, which its tools print.
+            Self::FencedProducer => "the transaction was aborted, and its producer fenced",
+// In Kafka's words, which its tools print.
             Self::HiddenTopic => "The group has described topic(s) that the client is not authorized to describe.",
         })
     }

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use ringmain_wire::batch::{BatchBuilder, Codec};
+use ringmain_wire::batch::{BatchBuilder, Codec, CoordinatorPosition, Marker, NO_PRODUCER_SEQUENCE};
 use ringmain_wire::ids::TimestampMs;
 
 use super::doubts::OffsetPlace;
 use super::record::{Record, TOPIC_ID_HEADER};
 use super::retention::PendingChange;
-use super::{ConsumerHeard, FetchOffsets, GroupError, Joined, Name, Ticket};
+use super::{ConsumerHeard, Enrolment, FetchOffsets, GroupError, Joined, Name, Ticket};
 
 /// Numbers what a coordinator has given to its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,6 +25,8 @@ pub struct Append {
     pub number: AppendNumber,
     /// The batch, with offsets from 0.
     pub batch: Bytes,
+    /// Of one that belongs to a transaction: where its coordinator has said that the partition does.
+    pub enrolled: Option<CoordinatorPosition>,
 }
 
 /// The largest batch, in bytes: the topic's `max.message.bytes` must be no less.
@@ -42,6 +44,8 @@ pub(super) enum Then {
     Commit(Ticket, Vec<Result<(), GroupError>>),
     /// The same for offsets to be forgotten.
     DeleteOffsets(Ticket, Vec<Result<(), GroupError>>),
+    /// A transaction has ended.
+    EndTransaction(Ticket, Marker),
     /// A group is gone.
     Delete(Ticket),
     /// What topics have gone through counts for offsets that somebody asks for.
@@ -82,6 +86,8 @@ pub(super) struct Replaced {
 #[derive(Debug)]
 pub(super) struct Settled {
     pub(super) records: Vec<Record>,
+    /// To which transaction they belong, if to any.
+    pub(super) transaction: Option<Enrolment>,
     /// Comes with the last part.
     pub(super) then: Vec<Then>,
     pub(super) result: Result<(), GroupError>,
@@ -97,6 +103,8 @@ pub(super) struct Entry {
     encoded: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// What they take in a batch at most.
     bytes: usize,
+    /// The transaction that they belong to, if any.
+    pub(super) transaction: Option<Enrolment>,
 }
 
 impl Entry {
@@ -128,6 +136,7 @@ impl FromIterator<Record> for Entry {
 #[derive(Debug)]
 struct Gathering {
     builder: BatchBuilder,
+    transaction: Option<Enrolment>,
     records: Vec<Record>,
     then: Vec<Then>,
 }
@@ -135,6 +144,7 @@ struct Gathering {
 #[derive(Debug)]
 struct InFlight {
     number: AppendNumber,
+    transaction: Option<Enrolment>,
     records: VecDeque<Record>,
     then: Vec<Then>,
     result: Option<Result<(), GroupError>>,
@@ -163,15 +173,27 @@ impl Journal {
 
     /// The same.
     pub(super) fn push_entry(&mut self, at: TimestampMs, entry: Entry, then: Then) {
-        let Entry { records, encoded, bytes } = entry;
+        let Entry { records, encoded, bytes, transaction } = entry;
         if bytes > BATCH_BYTES_MAX - BATCH_OVERHEAD_BYTES {
             self.refused.push_back(then);
             return;
         }
-        let has_room = |last: &Gathering| last.builder.size_estimate_bytes() + bytes <= GATHERED_BYTES;
+        let has_room = |last: &Gathering| {
+            last.transaction.or(transaction).is_none()
+                && last.builder.size_estimate_bytes() + bytes <= GATHERED_BYTES
+        };
         if !self.gathering.back().is_some_and(has_room) {
-            let builder = BatchBuilder::new(Codec::None);
-            self.gathering.push_back(Gathering { builder, records: Vec::new(), then: Vec::new() });
+            let mut builder = BatchBuilder::new(Codec::None);
+            if let Some(Enrolment { holder, .. }) = transaction {
+                builder.set_producer(holder.producer, holder.epoch, NO_PRODUCER_SEQUENCE);
+                builder.set_transactional();
+            }
+            self.gathering.push_back(Gathering {
+                builder,
+                transaction,
+                records: Vec::new(),
+                then: Vec::new(),
+            });
         }
         let last = self.gathering.back_mut().expect("there is one");
         for (record, (key, value)) in records.iter().zip(&encoded) {
@@ -209,13 +231,20 @@ impl Journal {
 
     /// The next batch for the log.
     pub(super) fn poll_append(&mut self) -> Option<Append> {
-        let Gathering { builder, records, then } = self.gathering.pop_front()?;
+        let Gathering { builder, transaction, records, then } = self.gathering.pop_front()?;
         let batch = builder.finish().expect("a batch has records, and far less than 2 GiB");
         let number = AppendNumber(self.next);
         self.next += 1;
         let (records, result) = (records.into(), None);
-        self.in_flight.push_back(InFlight { number, records, then, result, may_be_stored: false });
-        Some(Append { number, batch })
+        self.in_flight.push_back(InFlight {
+            number,
+            transaction,
+            records,
+            then,
+            result,
+            may_be_stored: false,
+        });
+        Some(Append { number, batch, enrolled: transaction.map(|it| it.enrolled) })
     }
 
     /// A batch is durable, or cannot be.
@@ -244,13 +273,15 @@ impl Journal {
         if let Some(then) = self.refused.pop_front() {
             return Some(Settled {
                 records: Vec::new(),
+                transaction: None,
                 then: vec![then],
                 result: Err(GroupError::TooLarge),
                 may_be_stored: false,
             });
         }
         let append = self.in_flight.front_mut()?;
-        let (result, may_be_stored) = (append.result.clone()?, append.may_be_stored);
+        let (result, may_be_stored, transaction) =
+            (append.result.clone()?, append.may_be_stored, append.transaction);
         self.is_settling = append.records.len() > records_max;
         let (records, then): (Vec<Record>, Vec<Then>) = if self.is_settling {
             (append.records.drain(..records_max).collect(), Vec::new())
@@ -266,7 +297,7 @@ impl Journal {
                 self.coming.remove(group);
             }
         }
-        Some(Settled { records, then, result, may_be_stored })
+        Some(Settled { records, transaction, then, result, may_be_stored })
     }
 
     /// How many records are on their way.
@@ -290,6 +321,13 @@ impl Journal {
     pub(super) fn unsettled(&self) -> impl Iterator<Item = &Record> {
         let gathering = self.gathering.iter().flat_map(|gathering| &gathering.records);
         self.in_flight.iter().flat_map(|append| &append.records).chain(gathering)
+    }
+
+    /// The part of that which belongs to transactions.
+    pub(super) fn unsettled_in_transactions(&self) -> impl Iterator<Item = &Record> {
+        let gathering = self.gathering.iter().filter(|gathering| gathering.transaction.is_some());
+        let in_flight = self.in_flight.iter().filter(|append| append.transaction.is_some());
+        in_flight.flat_map(|append| &append.records).chain(gathering.flat_map(|gathering| &gathering.records))
     }
 
     /// Gives up what has not been settled: nobody will hear of it.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use ringmain_shard::time::Now;
-use ringmain_wire::batch::{BatchError, Codec, RecordReader};
+use ringmain_wire::batch::{BatchError, Codec, Marker, RecordReader};
 
 use super::consumer::ConsumerRecords;
 use super::group::Group;
 use super::membership::Membership;
 use super::offsets::Offsets;
+use super::pending::Pending;
 use super::record::{ConsumerRecord, Generation, Record};
 use super::{BATCH_BYTES_MAX, Coordinator, Name, Topics};
 
@@ -25,6 +26,7 @@ pub struct Passed {
 #[derive(Debug, Default)]
 pub struct Loading {
     groups: BTreeMap<Name, Loaded>,
+    pending: Pending,
     passed: Passed,
 }
 
@@ -55,9 +57,12 @@ impl Loading {
         records_max: usize,
     ) -> Result<Option<usize>, BatchError> {
         let reader = RecordReader::new(batch, BATCH_BYTES_MAX)?;
-        if reader.header().attributes.is_control() {
+        if reader.header().is_control() {
+            let ended = Marker::decode(batch).map(|marker| self.pending.end(marker.producer, marker.commits));
+            ended.into_iter().flatten().for_each(|record| self.apply(record));
             return Ok(None);
         }
+        let producer = reader.header().is_transactional().then_some(reader.header().producer);
         // Compressed ones would be unpacked each time.
         let is_compressed = reader.header().codec()? != Codec::None;
         let records_max = if is_compressed { usize::MAX } else { records_max };
@@ -66,7 +71,13 @@ impl Loading {
             taken += 1;
             let record = record?;
             match record.key.map(|key| Record::decode(key, record.value)) {
-                Some(Ok(Some(found))) => self.apply(found.with_headers(record.headers)),
+                Some(Ok(Some(found))) => {
+                    let found = found.with_headers(record.headers);
+                    self.pending.note(producer, &found);
+                    if producer.is_none() {
+                        self.apply(found);
+                    }
+                }
                 Some(Ok(None)) => self.passed.unknown += 1,
                 Some(Err(_)) | None => self.passed.unreadable += 1,
             }
@@ -82,7 +93,10 @@ impl Loading {
     /// All is read: gives the next group to the coordinator that is to begin. Members have their session timeouts from now on to be heard
     /// of. `topics` as for [`Coordinator::handle`]. Whether there was one.
     pub fn restore_next(&mut self, now: Now, coordinator: &mut Coordinator, topics: &dyn Topics) -> bool {
-        let Some((name, loaded)) = self.groups.pop_first() else { return false };
+        let Some((name, loaded)) = self.groups.pop_first() else {
+            coordinator.pending = core::mem::take(&mut self.pending);
+            return false;
+        };
         coordinator.restore(now, &name, loaded, topics);
         true
     }

@@ -7,8 +7,9 @@
 //! told that this is durable. [`Loading`] makes a coordinator of what the partition holds.
 //!
 //! Reading order: `request` (what is asked and answered), `coordinator`, `members` (who comes, speaks and goes), `group`, `membership`
-//! (the classic protocol), `consumer` (the one in which the coordinator assigns), `offsets`, `commits`, `journal` (what is on its way into the log),
-//! `record` (how it stands there), `settled` (what follows), `work` (what is done in pieces), `host` (a shard and its coordinators).
+//! (the classic protocol), `consumer` (the one in which the coordinator assigns), `offsets`, `commits`, `pending` (those of transactions),
+//! `journal` (what is on its way into the log), `record` (how it stands there), `settled` (what follows), `work` (what is done in pieces),
+//! `host` (a shard and its coordinators).
 
 mod allowance;
 mod commits;
@@ -24,6 +25,7 @@ mod member_ids;
 mod members;
 mod membership;
 mod offsets;
+mod pending;
 mod record;
 mod request;
 mod retention;
@@ -49,8 +51,9 @@ pub use loading::{Loading, Passed};
 pub use membership::{Cause, GroupState, GroupType, MemberStep, Rebalance};
 pub use request::{
     Answer, Caller, ClassicMember, CommitOffset, CommitOffsets, Committed, ConsumerHeard, ConsumerHeartbeat,
-    DeleteOffsets, FetchOffsets, GroupDescription, GroupSummary, JoinGroup, Joined, JoinedMember, LeaveGroup,
-    Leaving, ListGroups, MemberDescription, Protocol, Request, SyncGroup, Synced, Ticket, TopicOffsets,
+    DeleteOffsets, Enrolment, FetchOffsets, GroupDescription, GroupSummary, JoinGroup, Joined, JoinedMember,
+    LeaveGroup, Leaving, ListGroups, MemberDescription, Protocol, Request, SyncGroup, Synced, Ticket,
+    TopicOffsets,
 };
 pub use settings::{GroupSettings, OwnTimes};
 pub use topics::{TopicChange, TopicShape, Topics};

@@ -1,7 +1,7 @@
 //! The offsets that a group has committed.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
 
@@ -108,7 +108,11 @@ impl Offsets {
                 let all = |(topic, partitions): (&String, &BTreeMap<PartitionIndex, Committed>)| {
                     let partitions =
                         partitions.iter().map(|(&partition, committed)| (partition, Some(committed.clone())));
-                    TopicOffsets { topic: topic.clone(), partitions: partitions.collect() }
+                    TopicOffsets {
+                        topic: topic.clone(),
+                        partitions: partitions.collect(),
+                        unstable: BTreeSet::new(),
+                    }
                 };
                 self.topics.iter().map(all).collect()
             }
@@ -118,7 +122,11 @@ impl Offsets {
     fn fetch_topic(&self, topic: &str, partitions: &[PartitionIndex]) -> TopicOffsets {
         let held = self.topics.get(topic);
         let partition = |&index: &PartitionIndex| (index, held.and_then(|held| held.get(&index)).cloned());
-        TopicOffsets { topic: topic.to_owned(), partitions: partitions.iter().map(partition).collect() }
+        TopicOffsets {
+            topic: topic.to_owned(),
+            partitions: partitions.iter().map(partition).collect(),
+            unstable: BTreeSet::new(),
+        }
     }
 }
 

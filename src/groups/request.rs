@@ -6,7 +6,9 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::transactions::Incarnation;
 
 use super::commits::OFFSETS_AT_ONCE;
 use super::membership::{MemberStep, Rebalance};
@@ -29,6 +31,11 @@ pub enum Request {
     Leave(LeaveGroup),
     /// Keep offsets.
     Commit(CommitOffsets),
+    /// The same if a transaction is committed. Answered like that.
+    CommitInTransaction(Enrolment, CommitOffsets),
+    /// The marker of a producer is committed in the coordinator's partition.
+    EndTransaction(Marker),
+
     /// Tell the offsets that were kept.
     FetchOffsets(FetchOffsets),
     /// Forget offsets of topics that no member reads.
@@ -64,6 +71,7 @@ pub enum Answer {
     DescribeConsumers(Result<ConsumerGroupDescription, GroupError>),
     List(Result<Vec<GroupSummary>, GroupError>),
     Delete(Result<(), GroupError>),
+    EndTransaction(Result<(), GroupError>),
 }
 
 impl Request {
@@ -74,26 +82,28 @@ impl Request {
             Self::Sync(sync) => &sync.from.group,
             Self::Heartbeat(from) => &from.group,
             Self::Leave(leave) => &leave.group,
-            Self::Commit(commit) => &commit.from.group,
+            Self::Commit(commit) | Self::CommitInTransaction(_, commit) => &commit.from.group,
             Self::FetchOffsets(fetch) => &fetch.group,
             Self::DeleteOffsets(delete) => &delete.group,
             Self::ConsumerHeartbeat(beat) => &beat.group,
             Self::Describe(group) | Self::DescribeConsumers(group) | Self::Delete(group) => group,
-            Self::List(_) => return None,
+            Self::List(_) | Self::EndTransaction(_) => return None,
         })
     }
 
     /// How much it takes to answer, in steps of about a microsecond.
     pub fn steps(&self) -> usize {
         match self {
-            Self::Commit(commit) => 10 + 4 * commit.offsets.len().min(OFFSETS_AT_ONCE),
+            Self::Commit(commit) | Self::CommitInTransaction(_, commit) => {
+                10 + 4 * commit.offsets.len().min(OFFSETS_AT_ONCE)
+            }
             Self::FetchOffsets(FetchOffsets { topics: Some(topics), .. }) => {
                 10 + topics.iter().map(|(_, partitions)| partitions.len()).sum::<usize>()
             }
             Self::DeleteOffsets(delete) => 10 + 4 * delete.partitions.len(),
             Self::Heartbeat(_) => 3,
             Self::Join(_) | Self::ConsumerHeartbeat(_) => 20,
-            Self::Describe(_) | Self::DescribeConsumers(_) => 5,
+            Self::Describe(_) | Self::DescribeConsumers(_) | Self::EndTransaction(_) => 5,
             Self::Sync(_) | Self::Leave(_) | Self::FetchOffsets(_) | Self::Delete(_) => 20,
             Self::List(_) => 200,
         }
@@ -115,7 +125,8 @@ impl Request {
             Self::Sync(_) => Answer::Sync(Err(error)),
             Self::Heartbeat(_) => Answer::Heartbeat(Err(error)),
             Self::Leave(_) => Answer::Leave(Err(error)),
-            Self::Commit(_) => Answer::Commit(Err(error)),
+            Self::Commit(_) | Self::CommitInTransaction(..) => Answer::Commit(Err(error)),
+            Self::EndTransaction(_) => Answer::EndTransaction(Err(error)),
             Self::FetchOffsets(_) => Answer::FetchOffsets(Err(error)),
             Self::DeleteOffsets(_) => Answer::DeleteOffsets(Err(error)),
             Self::ConsumerHeartbeat(_) => Answer::ConsumerHeartbeat(Err(error)),
@@ -299,6 +310,8 @@ pub struct FetchOffsets {
     pub topics: Option<Vec<(String, Vec<PartitionIndex>)>>,
     /// The member that asks, and its epoch, in the consumer protocol.
     pub member: Option<(String, i32)>,
+    /// Who asks goes on from them, and wants to know where a transaction may yet commit others.
+    pub wants_stable: bool,
 }
 
 /// See [`Request::ConsumerHeartbeat`]. What is not said is as before.
@@ -363,6 +376,17 @@ pub struct TopicOffsets {
     pub topic: String,
     /// By partition; none where nothing was kept.
     pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
+    /// Those for which a transaction may yet commit others, if that was asked.
+    pub unstable: BTreeSet<PartitionIndex>,
+}
+
+/// That the partition of a group belongs to a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Enrolment {
+    /// Whose it is.
+    pub holder: Incarnation,
+    /// Where its coordinator has said so.
+    pub enrolled: CoordinatorPosition,
 }
 
 /// An offset that was kept.

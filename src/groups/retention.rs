@@ -60,7 +60,7 @@ impl Coordinator {
         let mut expired = Vec::new();
         for (name, group) in self.groups.range::<Name, _>((start, Bound::Unbounded)) {
             // What is being committed is needed, and would be forgotten if that stood behind it in the log.
-            if !self.out.journal.has_any_of(name) {
+            if !self.out.journal.has_any_of(name) && self.pending.of(name).next().is_none() {
                 let records = self.expired(now, name, group);
                 if !records.is_empty() {
                     expired.push(records);
@@ -116,6 +116,7 @@ impl Coordinator {
         // What is being committed would be taken back.
         let coming = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::offset_place);
         coming.for_each(|place| drop(used.remove(&place)));
+        used.retain(|place, _| !self.pending.has(place));
         let renew = |((group, topic, partition), committed)| {
             let committed = Some(committed);
             Record::Offset { group, topic, partition, committed }

@@ -38,7 +38,16 @@ impl Coordinator {
     /// Whether there was anything.
     fn settle_next(&mut self, now: Now) -> bool {
         let Some(settled) = self.out.journal.poll_settled(RECORDS_AT_ONCE) else { return false };
-        let Settled { records, then, result, may_be_stored } = settled;
+        let Settled { mut records, transaction, then, result, may_be_stored } = settled;
+        let producer = transaction.map(|it| it.holder.producer);
+        if result.is_ok() || may_be_stored && producer.is_some() {
+            records.iter().for_each(|record| self.pending.note(producer, record));
+            transaction.into_iter().for_each(|it| self.pending.note_enrolled(it));
+        }
+        if producer.is_some() {
+            // They count with their marker, which stands behind them if they are stored at all.
+            records.clear();
+        }
         if may_be_stored {
             records.iter().filter_map(Record::offset_place).for_each(|place| self.doubt(now, place));
         }
@@ -53,7 +62,7 @@ impl Coordinator {
     }
 
     /// Records stand in the log.
-    fn apply_all(&mut self, now: Now, records: Vec<Record>) {
+    pub(super) fn apply_all(&mut self, now: Now, records: Vec<Record>) {
         let mut records = records.into_iter().peekable();
         while let Some(record) = records.next() {
             let Record::Offset { group: name, committed, .. } = &record else {
@@ -129,6 +138,13 @@ impl Coordinator {
             Then::Commit(ticket, results) => self.answer(ticket, Answer::Commit(result.map(|()| results))),
             Then::DeleteOffsets(ticket, results) => {
                 self.answer(ticket, Answer::DeleteOffsets(result.map(|()| results)));
+            }
+            Then::EndTransaction(ticket, ..) if result == Err(GroupError::NotCoordinator) => {
+                self.answer(ticket, Answer::EndTransaction(result));
+            }
+            Then::EndTransaction(ticket, marker) => {
+                self.end_transaction(now, &marker);
+                self.answer(ticket, Answer::EndTransaction(Ok(())));
             }
             Then::Delete(ticket) => self.answer(ticket, Answer::Delete(result)),
             Then::Fetch(ticket, fetch) => {

@@ -211,9 +211,13 @@ impl Coordinator {
         offsets.map(|(topic, _, committed)| (topic, committed))
     }
 
-    /// What is on its way into the log for a topic.
+    /// What is on its way into the log for a topic, or waits there for its transaction.
     fn coming(&self, of: &str) -> Coming<'_> {
         let mut coming = Coming::new();
+        for ((group, _, partition), committed) in self.pending.last().filter(|((_, topic, _), _)| topic == of)
+        {
+            coming.entry(group).or_default().insert(*partition, committed);
+        }
         for record in self.out.journal.unsettled() {
             if let Record::Offset { group, topic, partition, committed: Some(committed) } = record
                 && topic == of

@@ -496,8 +496,13 @@ mod tests {
         let other = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
         for (partition, waiting) in [(other, 1), (PartitionId::METADATA, 3)] {
             // An empty batch takes as little of the store as one whose partition another node leads.
-            let batches =
-                vec![ForwardedBatch { place: 0, partition, order: Order::ByClient, batch: Bytes::new() }];
+            let batches = vec![ForwardedBatch {
+                place: 0,
+                partition,
+                order: Order::ByClient,
+                sender: None,
+                batch: Bytes::new(),
+            }];
             host.handle_sent_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
             host.handle_sent_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
             assert_eq!(host.congestion.waiting.len(), waiting);
@@ -546,6 +551,7 @@ mod tests {
                 place,
                 partition: PartitionId::METADATA,
                 order: Order::ByClient,
+                sender: None,
                 batch: half.clone(),
             };
             let batches = vec![batch(0), batch(1)];

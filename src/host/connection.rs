@@ -101,6 +101,8 @@ pub struct Connection {
     records_bytes_max: usize,
     /// Shards that had records for its last fetch that was given any.
     pub(crate) giving_shards: usize,
+    /// Its Kafka client was told the versions of before all nodes had transactions.
+    pub(crate) has_older_versions: bool,
     /// How far its client has come with saying who it is.
     pub(crate) admission: Admission,
     /// How it stands with quotas.
@@ -136,6 +138,7 @@ impl Connection {
             has_sent_records: false,
             records_bytes_max: FIRST_RECORDS_BYTES,
             giving_shards: usize::MAX,
+            has_older_versions: false,
             admission: Admission::default(),
             standing: Standing::default(),
             has_asked_room: false,

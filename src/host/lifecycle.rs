@@ -101,7 +101,8 @@ impl ShardHost {
             }
             // What others have lent goes back first.
             self.poll_fetch_post(effects);
-            if self.connections.is_empty() && self.requests.are_for_other_nodes() && self.peers.is_idle() {
+            let is_idle = self.peers.is_idle() && self.transactions.is_idle();
+            if self.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
                 self.life = Life::Drained;
                 for other in
                     (0..self.identity.shards).map(ShardId).filter(|&shard| shard != self.identity.shard)

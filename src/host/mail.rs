@@ -15,6 +15,7 @@ use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetWanted, ProducedPart}
 use crate::groups::host::GroupPost;
 use crate::metadata::controller::Command;
 use crate::metadata::post::MetadataPost;
+use crate::transactions::TransactionPost;
 
 /// Produce requests one shard may have with another at a time. They may wait there until its store has room. At the limit the
 /// connection that has the next one waits.
@@ -22,8 +23,8 @@ pub const PRODUCES_MAX: usize = 256;
 /// The same of requests that need no room, fetches apart: batches that wait do not hold them up.
 pub const REQUESTS_MAX: usize = 128;
 
-/// Kinds of letters: about fetches, groups, metadata and quotas.
-const LETTER_KINDS: usize = 4;
+/// Kinds of letters: about fetches, groups, transactions, metadata and quotas.
+const LETTER_KINDS: usize = 5;
 /// Messages of which one is on its way at a time: `Applied`, `FormerLogsSettled` and `Drained`.
 const SINGLE_KINDS: usize = 3;
 
@@ -183,6 +184,11 @@ pub enum Mail {
     Groups {
         /// All of them.
         letter: Letter<GroupPost>,
+    },
+    /// Questions about transactions, and answers.
+    Transactions {
+        /// All of them.
+        letter: Letter<TransactionPost>,
     },
     /// What I have served of quotas.
     Quotas {

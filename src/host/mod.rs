@@ -68,11 +68,12 @@ use crate::data::list_offsets::Lookings;
 use crate::data::order::Refusals;
 use crate::data::records::RecordJudge;
 use crate::groups::host::Groups;
-use crate::kafka::{KafkaSettings, Portions, RefusedTransactions, Seeking};
+use crate::kafka::{KafkaSettings, Portions, Seeking};
 use crate::metadata::adjusting::Adjusting;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
 use crate::peer::Links;
+use crate::transactions::host::Transactions;
 use crate::wrong_port::WrongPorts;
 use audit::Audit;
 use catalog::Catalog;
@@ -180,7 +181,7 @@ pub struct ShardHost {
     pub(crate) throttling: Throttling,
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
-    pub(crate) refused_transactions: RefusedTransactions,
+    pub(crate) transactions: Transactions,
     /// On shard 0.
     pub(crate) former_logs: Option<FormerLogRemoval>,
     /// Shard 0 knows that nothing here rests on logs of former starts.
@@ -242,7 +243,7 @@ impl ShardHost {
             throttling: Throttling::new(identity.shards),
             life: Life::Serving,
             kafka: KafkaSettings::default(),
-            refused_transactions: RefusedTransactions::default(),
+            transactions: Transactions::new(identity.shards),
             former_logs: former_logs.map(|logs| FormerLogRemoval::new(logs, identity.shards)),
             told_former_logs: false,
             truncated: VecDeque::new(),
@@ -333,6 +334,7 @@ impl ShardHost {
             Mail::Metadata { letter } => self.handle_metadata_post(now.mono, from, letter, effects),
             Mail::Applied => self.handle_applied(effects),
             Mail::Groups { letter } => self.handle_group_post(now, from, letter, effects),
+            Mail::Transactions { letter } => self.handle_transaction_post(from, letter),
             Mail::Quotas { letter } => self.throttling.handle_post(now.mono, from, letter),
             Mail::FormerLogsSettled => self.handle_shard_settled(effects),
             Mail::Drained => self.peers.handle_drained(from),
@@ -366,6 +368,7 @@ impl ShardHost {
                 self.requests.remove(request);
                 self.groups.note_appended(partition, append, result.map_err(PartError::for_broker));
             }
+            Some(Waiting::ForTransaction(_)) => self.handle_stored_for_transaction(request, result),
             other => unreachable!("a batch was taken that nobody waits for: {other:?}"),
         }
     }
@@ -522,6 +525,7 @@ impl Host for ShardHost {
             self.handle_store(now.mono, effects);
         }
         self.poll_handing_over(now.mono, effects);
+        self.poll_transactions(now, effects);
         self.poll_groups(now, effects);
         self.poll_adjusting(effects);
         self.poll_leaving(effects);
@@ -570,6 +574,7 @@ impl Host for ShardHost {
             self.portions.deadline(),
             self.slow_clients.deadline(),
             self.groups.deadline(),
+            self.transactions.deadline(),
             self.long_answers.deadline(),
             self.adjusting.deadline(),
             self.leaving.deadline(),

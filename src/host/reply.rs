@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::groups::GroupListing;
+use ringmain_wire::peer::TransactionAnswer;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Segment};
@@ -11,6 +12,7 @@ use super::mail::Question;
 use super::permissions::Judge;
 use super::stages::ProduceTimes;
 use super::stats::ShardReports;
+use crate::access::permissions::Resource;
 use crate::access::quotas::Key;
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
@@ -145,6 +147,24 @@ impl ShardHost {
             }
             Form::Kafka(form) => self.answer_kafka_decisions(reply.key, form, decisions),
         }
+    }
+
+    /// All that a request asks about transactions is answered.
+    pub(crate) fn answer_transactions(&mut self, reply: Reply, mut answers: Vec<TransactionAnswer>) {
+        // Its client may have gone.
+        let Some(from) = self.requester(reply.key.connection) else { return };
+        let judge = self.judge();
+        for answer in &mut answers {
+            let TransactionAnswer::Described(all) = answer else { continue };
+            all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
+            all.iter_mut()
+                .for_each(|it| it.topics.retain(|topic| judge.shows(from, Resource::topic(&topic.name))));
+        }
+        let bytes = match reply.form {
+            Form::Native(form) => form.transactions(answers),
+            Form::Kafka(form) => form.transactions(answers),
+        };
+        self.answer_own(reply.key, bytes);
     }
 
     /// A producer id was set aside, or none can be had.

@@ -23,6 +23,7 @@ use crate::groups::AppendNumber;
 use crate::groups::host::{GroupGather, SeatId};
 use crate::metadata::topics::Deciding;
 use crate::peer::Peer;
+use crate::transactions::host::{Asking, InStore};
 
 /// Parts that one request may have: any that a Kafka client gets into one, each of which is an element of it.
 pub(crate) const PARTS_MAX: usize = 1 << PART_BITS;
@@ -94,6 +95,12 @@ pub(crate) enum Waiting {
     GroupsRead(SeatId),
     /// The topic that groups are kept in.
     OffsetsTopic,
+    /// Answers about transactions, for a client of this shard.
+    Transactions(Asking),
+    /// The store, for something of a transaction.
+    ForTransaction(InStore),
+    /// The topic that transactional ids are kept in.
+    TransactionsTopic,
 }
 
 impl Waiting {
@@ -175,6 +182,8 @@ pub(crate) struct FetchReading {
     pub(crate) here: LocalFetch,
     /// What was read, by place in the share.
     pub(crate) found: BTreeMap<usize, Result<Bytes, Reason>>,
+    /// The aborted transaction that each of these partitions had forgotten last when reading began.
+    pub(crate) forgotten: Vec<(usize, Option<Offset>)>,
     /// Reads that have not ended.
     pub(crate) missing: usize,
     /// Bytes wanted of each.

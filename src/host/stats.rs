@@ -179,6 +179,7 @@ impl ShardHost {
             self.frame_room.memory(),
             self.lending.memory(),
             self.groups.memory(),
+            self.transactions.memory(),
             self.congestion.memory(),
             self.throttling.memory(),
         ];

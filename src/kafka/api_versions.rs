@@ -7,7 +7,7 @@ use ringmain_wire::kafka::api_versions::{
 use ringmain_wire::kafka::{Api, ErrorCode, Response};
 
 use super::registry::{ROWS, Row};
-use super::{Asked, Closing, sasl};
+use super::{Asked, Closing, end_txn, produce, sasl, txn_offset_commit};
 use crate::access::login::Demand;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -26,6 +26,17 @@ const GROUP_VERSION: &str = "group.version";
 const GROUPS_ASSIGNED: i16 = 1;
 const VERSION_OF_FEATURES_FROM_0: i16 = 4;
 
+/// Kafka's name for the protocol of transactions,
+const TRANSACTION_VERSION: &str = "transaction.version";
+/// the one in which each has an epoch of its own (KIP-890),
+const TRANSACTIONS_WITH_EPOCHS: i16 = 2;
+/// and the versions of requests that only those speak who know that it is in force.
+const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
+    (Api::Produce, produce::VERSION_OF_ENROLLING),
+    (Api::EndTxn, end_txn::VERSION_OF_EPOCHS),
+    (Api::TxnOffsetCommit, txn_offset_commit::VERSION_OF_ENROLLING),
+];
+
 impl ShardHost {
     pub(super) fn kafka_api_versions(
         &mut self,
@@ -42,10 +53,14 @@ impl ShardHost {
             min_version: METADATA_VERSION_MIN,
             max_version: METADATA_VERSION_MAX,
         };
-        let groups =
-            SupportedFeatureKey { name: GROUP_VERSION.into(), min_version: 0, max_version: GROUPS_ASSIGNED };
+        let from_0 = [(GROUP_VERSION, GROUPS_ASSIGNED), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
+        let from_0 = from_0.map(|(name, max_version)| SupportedFeatureKey {
+            name: name.into(),
+            min_version: 0,
+            max_version,
+        });
         // Older clients fail where a feature begins at 0.
-        let groups = (asked.header.version >= VERSION_OF_FEATURES_FROM_0).then_some(groups);
+        let from_0 = from_0.into_iter().filter(|_| asked.header.version >= VERSION_OF_FEATURES_FROM_0);
         let finalized = |name: &'static str, level| FinalizedFeatureKey {
             name: name.into(),
             max_version_level: level,
@@ -53,14 +68,26 @@ impl ShardHost {
         };
         let has_logins = self.login_desk.logins.demand != Demand::Off;
         let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
+        // It is switched on when all nodes have it. Clients go by the features with the highest epoch that any node tells.
+        let has_transactions = self.has_transactions();
+        self.connections
+            .entry(asked.from.connection)
+            .and_modify(|it| it.has_older_versions = !has_transactions);
+        let told = |row: &Row| {
+            let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !has_transactions);
+            ApiVersion::told(
+                row.api,
+                &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
+            )
+        };
+        let transactions = has_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
+        let always =
+            [finalized(GROUP_VERSION, GROUPS_ASSIGNED), finalized(METADATA_VERSION, METADATA_VERSION_MAX)];
         let response = ApiVersionsResponse {
-            api_keys: rows.map(|row| ApiVersion::told(row.api, &row.versions)).collect(),
-            supported_features: [metadata].into_iter().chain(groups).collect(),
-            finalized_features_epoch: 0,
-            finalized_features: vec![
-                finalized(GROUP_VERSION, GROUPS_ASSIGNED),
-                finalized(METADATA_VERSION, METADATA_VERSION_MAX),
-            ],
+            api_keys: rows.map(told).collect(),
+            supported_features: [metadata].into_iter().chain(from_0).collect(),
+            finalized_features_epoch: i64::from(has_transactions),
+            finalized_features: always.into_iter().chain(transactions).collect(),
             ..Default::default()
         };
         Ok(self.respond(asked, &response))

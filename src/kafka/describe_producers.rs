@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ringmain_shard::effect::Effects;
-use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence};
+use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
@@ -13,7 +13,7 @@ use super::errors::code_of;
 use super::form::Kept;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
-use crate::data::partition_tasks::{PartitionTask, TaskDone, TaskResult};
+use crate::data::partition_tasks::{PartitionTask, ProducerTold, TaskDone, TaskResult};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -53,15 +53,13 @@ impl Topics {
                 Ok(Err(reason)) => (Vec::new(), code_of(reason)),
                 Err(refused) => (Vec::new(), refused.code),
             };
-            let state = |(producer, epoch, last): (ProducerId, ProducerEpoch, ProducerSequence)| {
-                ProducerState {
-                    producer_id: producer.get(),
-                    producer_epoch: epoch.get().into(),
-                    last_sequence: last.get(),
-                    // No transaction was ever begun.
-                    coordinator_epoch: -1,
-                    ..Default::default()
-                }
+            let state = |told: ProducerTold| ProducerState {
+                producer_id: told.producer.get(),
+                producer_epoch: told.epoch.get().into(),
+                last_sequence: told.sequence.get(),
+                coordinator_epoch: told.coordinator_epoch.get(),
+                current_txn_start_offset: told.open_since.map_or(-1, Offset::get),
+                ..Default::default()
             };
             PartitionResponse {
                 partition_index,
@@ -79,6 +77,7 @@ impl Topics {
 #[cfg(test)]
 mod tests {
     use ringmain_wire::batch::stamp_producer;
+    use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence};
     use ringmain_wire::kafka::describe_producers::TopicRequest;
 
     use super::*;

@@ -31,6 +31,11 @@ pub(super) const fn code_of(reason: Reason) -> KafkaError {
         Reason::ProducerFenced => KafkaError::InvalidProducerEpoch,
         Reason::UnknownProducer => KafkaError::UnknownProducerId,
         Reason::DuplicateSequence => KafkaError::DuplicateSequenceNumber,
+        Reason::InvalidTransactionState => KafkaError::InvalidTxnState,
+        Reason::TransactionAbortable => KafkaError::TransactionAbortable,
+        Reason::UnknownTransaction => KafkaError::InvalidProducerIdMapping,
+        // As Kafka says it: all producers send the batch again after this code.
+        Reason::NotEnrolled => KafkaError::NotEnoughReplicas,
         Reason::InvalidTimestamp => KafkaError::InvalidTimestamp,
         // Whoever asks a node that is stopping looks for the new leader.
         Reason::NotLeader | Reason::ShuttingDown => KafkaError::NotLeaderOrFollower,

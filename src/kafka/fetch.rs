@@ -3,11 +3,13 @@
 use core::time::Duration;
 
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
+use ringmain_wal::state::AbortedTransaction as Aborted;
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 use ringmain_wire::kafka::fetch::{
-    FetchRequest as KafkaRequest, FetchResponse, FetchTopic, FetchableTopicResponse, LeaderIdAndEpoch,
-    NodeEndpoint, PartitionData,
+    AbortedTransaction, FetchRequest as KafkaRequest, FetchResponse, FetchTopic, FetchableTopicResponse,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 
@@ -24,8 +26,11 @@ use crate::host::mail::Mail;
 
 /// From this version on topics are named by id.
 const VERSION_WITH_IDS: i16 = 13;
-/// Committed records only: nothing of transactions that are open or aborted.
-const READ_COMMITTED: i8 = 1;
+
+/// What a client wants to see of transactions, by Kafka's number for it.
+pub(super) const fn isolation(level: i8) -> Isolation {
+    if level == 1 { Isolation::Stable } else { Isolation::Uncommitted }
+}
 
 impl ShardHost {
     pub(super) fn kafka_fetch(
@@ -63,6 +68,7 @@ impl ShardHost {
                 bytes_max: u32::try_from(part.partition_max_bytes).unwrap_or(0),
                 leader_epoch: LeaderEpoch(part.current_leader_epoch),
                 from_leader: true,
+                isolation: isolation(request.isolation_level),
             })
         });
         let mut parts: Vec<FetchPart> = topics.accepted(parts);
@@ -79,7 +85,7 @@ impl ShardHost {
             bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(quota_bytes),
             parts,
         };
-        let committed_only = request.isolation_level == READ_COMMITTED;
+        let committed_only = isolation(request.isolation_level) == Isolation::Stable;
         let form = asked.keep(Kept::Fetch { topics, committed_only });
         Ok(self.fetch(asked.now.mono, asked.from, form, wanted, effects))
     }
@@ -104,9 +110,9 @@ impl Topics {
                         _ => -1,
                     },
                     high_watermark: part.high_watermark.get(),
-                    last_stable_offset: part.high_watermark.get(),
+                    last_stable_offset: part.stable_end.get(),
                     log_start_offset: part.log_start.get(),
-                    aborted_transactions: committed_only.then(Vec::new),
+                    aborted_transactions: committed_only.then(|| part.aborted.iter().map(aborted).collect()),
                     records: Records::Apart(
                         u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
                     ),
@@ -139,6 +145,10 @@ impl Topics {
             ..Default::default()
         }
     }
+}
+
+fn aborted(aborted: &Aborted) -> AbortedTransaction {
+    AbortedTransaction { producer_id: aborted.producer.get(), first_offset: aborted.first.get() }
 }
 
 fn fetch_error(topic: &Topic, reason: Reason) -> KafkaError {

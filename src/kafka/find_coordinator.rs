@@ -1,5 +1,5 @@
-//! FindCoordinator: the broker that leads the partition which keeps a group. Any of its shards passes questions on to the one
-//! that owns that.
+//! FindCoordinator: the broker that leads the partition which keeps a group or a transactional id. Any of its shards passes questions on to
+//! the one that owns that.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
@@ -52,6 +52,9 @@ impl ShardHost {
             // Who coordinates is only known once there is a log of groups.
             self.groups.want_topic();
         }
+        if is_unknown && request.key_type == TRANSACTION && self.coordinating("").is_none() {
+            self.want_transactions_topic();
+        }
         Ok(self.respond(asked, &response))
     }
 
@@ -70,7 +73,7 @@ impl ShardHost {
             TRANSACTION if !self.is_permitted(asked, Resource::transactional_id(key)) => {
                 Err(KafkaError::TransactionalIdAuthorizationFailed)
             }
-            GROUP if self.cluster.is_none() => this(),
+            GROUP | TRANSACTION if self.cluster.is_none() => this(),
             GROUP => {
                 let topic = self.catalog.by_name(OFFSETS_TOPIC);
                 let leader = topic.and_then(|topic| {
@@ -79,8 +82,10 @@ impl ShardHost {
                 });
                 leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
             }
-            // Producers learn from InitProducerId that there are no transactions.
-            TRANSACTION => this(),
+            TRANSACTION => {
+                let leader = self.coordinating(key).and_then(|partition| self.known_leader(partition).0);
+                leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
+            }
             _ => Err(KafkaError::InvalidRequest),
         }
     }

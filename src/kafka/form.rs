@@ -18,7 +18,7 @@ use super::several_groups::SeveralGroups;
 use super::topics::Topics;
 use super::{
     Asked, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
-    metadata_told, users,
+    list_transactions, metadata_told, users, write_txn_markers,
 };
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
@@ -83,6 +83,13 @@ pub(super) enum Kept {
     },
     ListGroups(Filter),
     SeveralGroups(Box<SeveralGroups>),
+    AddPartitions(Topics),
+    AddOffsets,
+    EndTxn,
+    TxnOffsetCommit(Named),
+    Markers(write_txn_markers::Markers),
+    DescribeTransactions(Vec<String>),
+    ListTransactions(Box<list_transactions::Filter>),
     /// Taken out, to be told.
     Nothing,
 }

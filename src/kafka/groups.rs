@@ -51,6 +51,11 @@ impl Named {
             refused.unwrap_or_else(|| codes.next().expect("there is one for each"))
         })
     }
+
+    /// The same where `code` is said of all of those.
+    pub(super) fn codes_or(&self, code: KafkaError) -> impl Iterator<Item = KafkaError> {
+        (0..).map(move |place| self.refused.get(&place).copied().unwrap_or(code))
+    }
 }
 
 /// What a coordinator says to each of several things.
@@ -109,6 +114,9 @@ impl Form {
             }
             (Kept::OffsetCommit(named), Answer::Commit(results)) => {
                 self.encode(&named.committed(self.version, &results))
+            }
+            (Kept::TxnOffsetCommit(named), Answer::Commit(results)) => {
+                self.encode(&named.committed_in_transaction(&results))
             }
             (Kept::OffsetDelete(named), Answer::DeleteOffsets(results)) => {
                 self.encode(&named.deleted(&results))

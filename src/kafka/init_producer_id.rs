@@ -1,45 +1,26 @@
-//! InitProducerId: ids for idempotent producers.
-
-use core::time::Duration;
-use std::collections::BTreeSet;
+//! InitProducerId: ids for idempotent producers, and transactional ids taken over.
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::errors::code_of;
 use super::form::Kept;
+use super::transactions::{self, ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::metadata::controller::Refusal;
+use crate::transactions::host::Reach;
 
-/// Between two lines about one transactional id.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
-/// Ids that are named in that time. Some programs make a new one with each start, and one for each thread.
-const NAMED_MAX: usize = 10;
-
-/// Who has asked for transactions of late, as far as the log says so.
-#[derive(Debug, Default)]
-pub(crate) struct RefusedTransactions {
-    named: BTreeSet<String>,
-    since: Mono,
-}
-
-impl RefusedTransactions {
-    /// A producer with this transactional id is refused. Whether that is to be logged.
-    fn handle(&mut self, now: Mono, id: &str) -> bool {
-        if now.since(self.since) >= REPEAT_EVERY {
-            self.named.clear();
-            self.since = now;
-        }
-        self.named.len() < NAMED_MAX && self.named.insert(id.to_owned())
-    }
-}
+/// From this version on there is a code of its own for a producer that is fenced.
+const VERSION_OF_FENCING: i16 = 4;
+/// The last version of kafkajs, which does not repeat AddOffsetsToTxn. Other clients do, while the log of groups is created.
+const VERSION_OF_KAFKAJS: i16 = 1;
 
 impl ShardHost {
     pub(super) fn kafka_init_producer_id(
@@ -49,17 +30,21 @@ impl ShardHost {
     ) -> Result<Flow, Closing> {
         let request: InitProducerIdRequest<'_> = asked.decode()?;
         if let Some(id) = request.transactional_id {
-            if self.refused_transactions.handle(asked.now.mono, id) {
-                tracing::warn!(
-                    transactional_id = id,
-                    client = %asked.header.client_id,
-                    "this version has no transactions: the producer fails with \"Transactional Id authorization failed\", whatever \
-                     is permitted; leave its transactional.id out"
-                );
+            self.check_versions(asked)?;
+            if !self.may_transact(asked, id) {
+                return Ok(self.respond(
+                    asked,
+                    &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
+                ));
             }
-            // There are no transactions. Java producers and librdkafka give up on this code, and on no other one alike.
-            let error_code = KafkaError::TransactionalIdAuthorizationFailed;
-            return Ok(self.respond(asked, &InitProducerIdResponse { error_code, ..Default::default() }));
+            if asked.header.version <= VERSION_OF_KAFKAJS && self.has_transactions() {
+                self.groups.want_topic();
+            }
+            let held =
+                (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
+            let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
+            let question = self.address(Reach::Node, id, Wish::Init { timeout_ms, held });
+            return Ok(self.kafka_ask_transaction(asked, Kept::ProducerId, question));
         }
         if !self.permits_producer(asked.from, &asked.header.api) {
             let error_code = KafkaError::ClusterAuthorizationFailed;
@@ -89,33 +74,20 @@ pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerId
     }
 }
 
+/// The coordinator of a transactional id has answered.
+pub(super) fn of_coordinator(version: i16, answer: &Answer) -> InitProducerIdResponse {
+    let holder = if let Answer::Holder(holder) = answer { *holder } else { incarnation(-1, -1) };
+    InitProducerIdResponse {
+        error_code: transactions::code_of(answer, version >= VERSION_OF_FENCING),
+        producer_id: holder.producer.get(),
+        producer_epoch: holder.epoch.get(),
+        ..Default::default()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::testing::Client;
-
-    #[test]
-    fn who_asks_for_transactions_is_refused_for_good_and_named_in_the_log() {
-        let mut client = Client::new(1);
-        let request = InitProducerIdRequest { transactional_id: Some("payments-1"), ..Default::default() };
-        let answer = client.ask(&request);
-        let response: InitProducerIdResponse = answer.read();
-        assert_eq!(response.error_code, KafkaError::TransactionalIdAuthorizationFailed);
-        let named = &client.node.shard(0).refused_transactions.named;
-        assert!(named.contains("payments-1"), "{named:?}");
-    }
-
-    #[test]
-    fn a_transactional_id_is_named_once_a_minute_and_of_many_a_few() {
-        let start = Mono(7_000_000_000);
-        let mut refused = RefusedTransactions::default();
-        assert!(refused.handle(start, "a"));
-        assert!(!refused.handle(start + REPEAT_EVERY / 2, "a"));
-        assert!(refused.handle(start + REPEAT_EVERY / 2, "b"));
-        assert!(refused.handle(start + REPEAT_EVERY, "a"));
-        let is_named = |id: &u32| refused.handle(start + REPEAT_EVERY, &id.to_string());
-        assert_eq!((0..1_000).filter(is_named).count(), NAMED_MAX - 1);
-    }
 
     #[test]
     fn a_producer_asks_again_while_there_is_no_controller_or_no_room_on_its_disk() {

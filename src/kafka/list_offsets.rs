@@ -38,7 +38,9 @@ fn read(asked: &Asked<'_>) -> Result<Sought, Closing> {
     let topics = request.topics.into_iter();
     let topics =
         topics.map(|topic| (topic.name.to_owned(), topic.partitions.into_iter().map(place).collect()));
-    Ok(Sought::new(topics.collect(), true))
+    let mut sought = Sought::new(topics.collect(), true);
+    sought.isolation = super::fetch::isolation(request.isolation_level);
+    Ok(sought)
 }
 
 /// Times below 0 stand for positions.

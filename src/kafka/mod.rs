@@ -2,6 +2,8 @@
 //! [`ringmain_wire::kafka`]; what is served in which versions stands in `registry`.
 
 mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -23,8 +25,10 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod disk_room;
 mod elect_leaders;
+mod end_txn;
 mod errors;
 mod fetch;
 mod find_coordinator;
@@ -39,6 +43,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 mod long_lists;
 mod metadata;
 mod metadata_told;
@@ -67,7 +72,10 @@ mod sync_group;
 mod testing;
 mod throttles;
 mod topics;
+mod transactions;
+mod txn_offset_commit;
 mod users;
+mod write_txn_markers;
 
 use core::fmt;
 use core::time::Duration;
@@ -90,7 +98,6 @@ use needs::Needs;
 pub(crate) use disk_room::DiskRoom;
 pub(crate) use elect_leaders::Electing;
 pub(crate) use form::Form;
-pub(crate) use init_producer_id::RefusedTransactions;
 pub(crate) use portions::Portions;
 pub use settings::KafkaSettings;
 pub(crate) use sight::Sight;
@@ -131,6 +138,8 @@ enum Closing {
     NotLoggedIn,
     /// The same, after the time for which its last login counts.
     NotLoggedInAgain,
+    /// Something of a transaction, from a client that was told its versions before there were any.
+    OlderVersions,
 }
 
 impl ShardHost {
@@ -252,7 +261,11 @@ impl Closing {
         match self {
             Self::Frame(error) => error.is_size(),
             Self::TooLarge { .. } => true,
-            Self::Malformed(_) | Self::NotServed | Self::NotLoggedIn | Self::NotLoggedInAgain => false,
+            Self::Malformed(_)
+            | Self::NotServed
+            | Self::NotLoggedIn
+            | Self::NotLoggedInAgain
+            | Self::OlderVersions => false,
         }
     }
 }
@@ -265,6 +278,7 @@ impl fmt::Display for Closing {
                 write!(out, "a request of {bytes} bytes, the limit is {bytes_max} for {api}")
             }
             Self::Malformed(error) => error.fmt(out),
+            Self::OlderVersions => out.write_str("its client has to learn that there are transactions now"),
             Self::NotServed => out.write_str("it asks for what is not advertised"),
             Self::NotLoggedIn => out.write_str("its client has not logged in"),
             Self::NotLoggedInAgain => out.write_str("its client has not logged in again in time"),

@@ -34,6 +34,8 @@ pub(super) enum Needs {
     Groups(Operation),
     /// This of the group, and the second one of each topic.
     GroupsAndTopics(Operation, Operation),
+    /// Write of its transactional id, and this of groups and topics.
+    Transaction(Operation),
     /// This of whatever a request names.
     Each(Operation),
 }
@@ -46,6 +48,7 @@ impl Needs {
             | (Self::Topics(operation) | Self::TopicsOrCluster(operation, _), Kind::Topic)
             | (Self::Groups(operation) | Self::GroupsAndTopics(operation, _), Kind::Group)
             | (Self::GroupsAndTopics(_, operation), Kind::Topic)
+            | (Self::Transaction(operation), Kind::Group | Kind::Topic)
             | (Self::Each(operation), _) => Some(operation),
             _ => None,
         }

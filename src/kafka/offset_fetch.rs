@@ -34,12 +34,14 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Result<Flow, Closing> {
         let request: OffsetFetchRequest<'_> = asked.decode()?;
+        let wants_stable = request.require_stable;
         if asked.header.version < VERSION_OF_MANY {
             let topics = request
                 .topics
                 .as_ref()
                 .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
-            let fetch = FetchOffsets { group: request.group_id.to_owned(), topics, member: None };
+            let fetch =
+                FetchOffsets { group: request.group_id.to_owned(), topics, member: None, wants_stable };
             let names_topics = request.topics.is_some();
             let mut named = Named::default();
             for topic in request.topics.iter().flatten().filter(|_| asked.header.version < VERSION_OF_ERRORS)
@@ -56,11 +58,12 @@ impl ShardHost {
                 .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
             let member = group.member_id.filter(|_| group.member_epoch >= 0);
             let member = member.map(|member| (member.to_owned(), group.member_epoch));
-            FetchOffsets { group: group.group_id.to_owned(), topics, member }
+            FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
         };
         // Tools ask for all that thousands of groups have.
-        let says_which =
-            |group: &OffsetFetchRequestGroup<'_>| group.topics.is_some() || group.member_id.is_some();
+        let says_which = |group: &OffsetFetchRequestGroup<'_>| {
+            wants_stable || group.topics.is_some() || group.member_id.is_some()
+        };
         let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
         let wish = Wish::FetchOffsets(which.map(|(place, group)| (place, fetch(group))).collect());
         let groups = request.groups.iter().map(|group| group.group_id.to_owned());
@@ -138,7 +141,7 @@ fn refused((name, partitions): &(String, Vec<i32>), error_code: KafkaError) -> O
 fn topic<'a>((offsets, is_hidden): (&'a TopicOffsets, bool)) -> OffsetFetchResponseTopic<'a> {
     let partition = |(index, committed): &'a (PartitionIndex, Option<Committed>)| {
         let ((committed_offset, committed_leader_epoch, metadata), error_code) =
-            told(committed.as_ref(), is_hidden);
+            told(committed.as_ref(), refusal(offsets, *index, is_hidden));
         OffsetFetchResponsePartition {
             partition_index: index.0.cast_signed(),
             committed_offset,
@@ -159,20 +162,25 @@ pub(super) fn group<'a>(
     result: Result<&'a Vec<TopicOffsets>, &GroupError>,
     seen: Seen<'_>,
 ) -> OffsetFetchResponseGroup<'a> {
-    let partition = |(index, committed): &'a (PartitionIndex, Option<Committed>), is_hidden| {
-        let ((committed_offset, committed_leader_epoch, metadata), error_code) =
-            told(committed.as_ref(), is_hidden);
-        OffsetFetchResponsePartitions {
-            partition_index: index.0.cast_signed(),
-            committed_offset,
-            committed_leader_epoch,
-            metadata: Some(metadata.into()),
-            error_code,
-        }
-    };
+    let partition =
+        |(index, committed): &'a (PartitionIndex, Option<Committed>), offsets: &TopicOffsets, is_hidden| {
+            let ((committed_offset, committed_leader_epoch, metadata), error_code) =
+                told(committed.as_ref(), refusal(offsets, *index, is_hidden));
+            OffsetFetchResponsePartitions {
+                partition_index: index.0.cast_signed(),
+                committed_offset,
+                committed_leader_epoch,
+                metadata: Some(metadata.into()),
+                error_code,
+            }
+        };
     let topic = |(offsets, is_hidden): (&'a TopicOffsets, bool)| OffsetFetchResponseTopics {
         name: offsets.topic.as_str().into(),
-        partitions: offsets.partitions.iter().map(|committed| partition(committed, is_hidden)).collect(),
+        partitions: offsets
+            .partitions
+            .iter()
+            .map(|committed| partition(committed, offsets, is_hidden))
+            .collect(),
     };
     OffsetFetchResponseGroup {
         group_id: name.into(),
@@ -181,11 +189,19 @@ pub(super) fn group<'a>(
     }
 }
 
+/// Why a client is not told an offset.
+fn refusal(offsets: &TopicOffsets, index: PartitionIndex, is_hidden: bool) -> Option<KafkaError> {
+    if is_hidden {
+        Some(DENIED)
+    } else {
+        offsets.unstable.contains(&index).then_some(KafkaError::UnstableOffsetCommit)
+    }
+}
+
 /// Offset, leader epoch and metadata, -1 where nothing was committed, and what is wrong.
-fn told(committed: Option<&Committed>, is_hidden: bool) -> ((i64, i32, &str), KafkaError) {
-    match committed {
-        _ if is_hidden => ((-1, -1, ""), DENIED),
-        None => ((-1, -1, ""), KafkaError::None),
+fn told(committed: Option<&Committed>, refusal: Option<KafkaError>) -> ((i64, i32, &str), KafkaError) {
+    match committed.filter(|_| refusal.is_none()) {
+        None => ((-1, -1, ""), refusal.unwrap_or(KafkaError::None)),
         Some(committed) => {
             let offset = (committed.offset.get(), committed.leader_epoch.get(), &*committed.metadata);
             (offset, KafkaError::None)

@@ -13,7 +13,7 @@ use ringmain_wire::kafka::produce::ProduceRequest;
 use ringmain_wire::kafka::{RequestHeader, Response};
 
 use super::Asked;
-use super::produce::accepted_parts;
+use super::produce::{accepted_parts, sender_of};
 use super::topics::Topics;
 use crate::data::{Acks, ProducePart, ProducedPart};
 use crate::host::ShardHost;
@@ -126,7 +126,8 @@ impl ShardHost {
     ) -> Flow {
         let (id, bytes_max) = (asked.from.connection, self.portion_bytes_max());
         let Some(begun) = self.portions.requests.get(&id) else { return Flow::Next };
-        let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request));
+        let sender = sender_of(asked, request);
+        let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request, sender.as_ref()));
         while let Some(begun) = self.portions.requests.get_mut(&id) {
             if begun.is_under_way {
                 return Flow::Wait;

@@ -14,6 +14,7 @@ use super::brokers::Broker;
 use super::errors::code_of;
 use super::form::Kept;
 use super::topics::{PartRefused, Topic, Topics};
+use super::transactions::ID_DENIED;
 use super::{Asked, Closing};
 use crate::data::produce::is_too_large;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart, RefusedRecord};
@@ -21,9 +22,14 @@ use crate::host::ShardHost;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::transactions::host::Sender;
 
 /// From this version on batches may be compressed with zstd: consumers of before cannot read them (KIP-110).
 const VERSION_OF_ZSTD: i16 = 7;
+/// From this one on a producer can be told to abort its transaction and go on,
+const VERSION_OF_ABORTING: i16 = 11;
+/// and from this one on a batch makes its partition belong to the transaction (KIP-890).
+pub(super) const VERSION_OF_ENROLLING: i16 = 12;
 
 impl ShardHost {
     pub(super) fn kafka_produce(
@@ -34,6 +40,9 @@ impl ShardHost {
         let request: ProduceRequest<'_> = asked.decode()?;
         if self.portions.has_begun(asked.from.connection) {
             return Ok(self.produce_portions(asked, &request, effects));
+        }
+        if request.transactional_id.is_some() {
+            self.check_versions(asked)?;
         }
         let of = |topic: &TopicProduceData<'_>| {
             self.asked_topic(asked, topic.name, topic.partition_data.iter().map(|part| part.index).collect())
@@ -58,8 +67,12 @@ impl ShardHost {
             });
             compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
         }
+        if request.transactional_id.is_some_and(|id| !self.may_transact(asked, id)) {
+            (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
+        }
         self.keep_order(asked, &mut topics, &request);
-        let parts = accepted_parts(&topics, &request);
+        let sender = sender_of(asked, &request);
+        let parts = accepted_parts(&topics, &request, sender.as_ref());
         if parts.is_empty() {
             return Ok(self.answer_refused(asked, acks, &topics));
         }
@@ -113,14 +126,28 @@ impl ShardHost {
     }
 }
 
+/// Its producer, if a request names a transactional id.
+pub(super) fn sender_of(asked: &Asked<'_>, request: &ProduceRequest<'_>) -> Option<Sender> {
+    let version = asked.header.version;
+    request.transactional_id.map(|id| Sender {
+        id: id.into(),
+        enrols: version >= VERSION_OF_ENROLLING,
+        can_abort: version >= VERSION_OF_ABORTING,
+    })
+}
+
 /// The batches of a request, but for those that are refused already.
-pub(super) fn accepted_parts<'a>(topics: &Topics, request: &ProduceRequest<'a>) -> Vec<ProducePart<'a>> {
+pub(super) fn accepted_parts<'a>(
+    topics: &Topics,
+    request: &ProduceRequest<'a>,
+    sender: Option<&'a Sender>,
+) -> Vec<ProducePart<'a>> {
     let sent = topics.iter().zip(&request.topic_data).flat_map(|(topic, data)| {
         data.partition_data.iter().map(|part| (topic.partition(part.index), batch_of(part)))
     });
     let part = |(place, (partition, batch))| {
         let order = Order::ByBroker { is_behind: topics.is_behind_refused(place) };
-        ProducePart { partition, order, batch }
+        ProducePart { partition, order, sender, batch }
     };
     topics.accepted(sent.enumerate().map(part))
 }

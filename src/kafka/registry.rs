@@ -27,10 +27,10 @@ pub(super) struct Row {
 
 /// All of them, by key.
 pub(super) const ROWS: &[Row] = &[
-    // From 12 on a producer may leave out what begins a transaction (KIP-890).
+    // Version 13 goes by topic ids.
     Row {
         api: Api::Produce,
-        versions: 3..=11,
+        versions: 3..=12,
         needs: Needs::Topics(Write),
         handle: ShardHost::kafka_produce,
     },
@@ -146,6 +146,38 @@ pub(super) const ROWS: &[Row] = &[
         versions: 2..=4,
         needs: Needs::TopicsOrCluster(Describe, ClusterAction),
         handle: ShardHost::kafka_offset_for_leader_epoch,
+    },
+    // Later versions are for Kafka's brokers among themselves.
+    Row {
+        api: Api::AddPartitionsToTxn,
+        versions: 0..=3,
+        needs: Needs::Transaction(Write),
+        handle: ShardHost::kafka_add_partitions_to_txn,
+    },
+    Row {
+        api: Api::AddOffsetsToTxn,
+        versions: 0..=4,
+        needs: Needs::Transaction(Read),
+        handle: ShardHost::kafka_add_offsets_to_txn,
+    },
+    Row {
+        api: Api::EndTxn,
+        versions: 0..=5,
+        needs: Needs::Transaction(Write),
+        handle: ShardHost::kafka_end_txn,
+    },
+    // ClusterAction of the cluster is enough, too.
+    Row {
+        api: Api::WriteTxnMarkers,
+        versions: 1..=1,
+        needs: Needs::Each(Alter),
+        handle: ShardHost::kafka_write_txn_markers,
+    },
+    Row {
+        api: Api::TxnOffsetCommit,
+        versions: 0..=5,
+        needs: Needs::Transaction(Read),
+        handle: ShardHost::kafka_txn_offset_commit,
     },
     Row {
         api: Api::DescribeAcls,
@@ -278,6 +310,18 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=0,
         needs: Needs::Topics(Read),
         handle: ShardHost::kafka_describe_producers,
+    },
+    Row {
+        api: Api::DescribeTransactions,
+        versions: 0..=0,
+        needs: Needs::Each(Describe),
+        handle: ShardHost::kafka_describe_transactions,
+    },
+    Row {
+        api: Api::ListTransactions,
+        versions: 0..=2,
+        needs: Needs::Each(Describe),
+        handle: ShardHost::kafka_list_transactions,
     },
     Row {
         api: Api::ConsumerGroupHeartbeat,

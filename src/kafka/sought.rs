@@ -7,6 +7,7 @@ use std::vec;
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
+use ringmain_shard::partition::Isolation;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
@@ -45,6 +46,7 @@ pub(super) struct Sought {
     wanted: Vec<OffsetWanted>,
     /// Those that are refused if they are named again; none where that is allowed.
     seen: Option<Seen>,
+    pub(super) isolation: Isolation,
 }
 
 /// Those of one shard's clients for which a turn had no time left.
@@ -73,6 +75,7 @@ impl Sought {
             topics: Topics::default(),
             wanted: Vec::new(),
             seen: refuses_duplicates.then(Seen::default),
+            isolation: Isolation::Uncommitted,
         }
     }
 
@@ -88,6 +91,7 @@ impl Sought {
                     partition,
                     leader_epoch: LeaderEpoch(leader_epoch),
                     position,
+                    isolation: self.isolation,
                 });
                 if led_by_other(partition).is_some() {
                     // The client goes there itself.

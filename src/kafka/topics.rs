@@ -69,6 +69,11 @@ pub(super) struct Topic {
 }
 
 impl Topic {
+    /// One of which the client is told nothing.
+    pub(super) fn unknown(name: &str, partitions: Vec<i32>) -> Self {
+        Self { name: name.to_owned(), id: NO_TOPIC, is_unknown_id: false, is_denied: false, partitions }
+    }
+
     /// The partition that an index stands for. One that no topic can have is refused where partitions are looked up.
     pub(super) fn partition(&self, index: i32) -> PartitionId {
         PartitionId::new(self.id, PartitionIndex(index.cast_unsigned()))

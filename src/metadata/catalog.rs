@@ -4,7 +4,7 @@
 //! decides on them. View: cluster, as far as this shard has heard.
 
 use core::ops::Bound;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
@@ -20,9 +20,13 @@ use crate::access::quotas::Quotas;
 use crate::access::users::Users;
 use crate::groups::OFFSETS_TOPIC;
 use crate::plural::agreeing;
+use crate::transactions::TRANSACTIONS_TOPIC;
 
 /// Names of topics that keep what the broker itself has to remember.
-const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, "__transaction_state", "__share_group_state"];
+const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+
+/// Topics of which it is remembered that they were deleted.
+const DELETED_MAX: usize = 1_000;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +131,8 @@ pub struct PartitionChanges {
 pub struct Catalog {
     pub(super) topics: BTreeMap<TopicId, Topic>,
     names: BTreeMap<String, TopicId>,
+    /// The last ones that were deleted since there are transactions, oldest first.
+    deleted: VecDeque<TopicId>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// By node.
@@ -148,6 +154,11 @@ impl Catalog {
     /// A topic by its id.
     pub fn by_id(&self, id: TopicId) -> Option<&Topic> {
         self.topics.get(&id)
+    }
+
+    /// Whether a topic is known to be gone, and not only unknown.
+    pub(crate) fn was_deleted(&self, id: TopicId) -> bool {
+        self.deleted.contains(&id)
     }
 
     /// A partition as people know it: by the name of its topic, where there is one.
@@ -273,6 +284,8 @@ impl Catalog {
                     self.names.remove(&topic.name);
                     changes.removed = topic.partition_ids().collect();
                     self.forget_moves(*id);
+                    self.deleted.extend(Some(*id).filter(|_| self.level >= Level::TRANSACTIONS));
+                    self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
                 }
             }
             Change::ProducerIds { next } => self.producer_next = self.producer_next.max(next.get()),

@@ -16,6 +16,7 @@ use crate::access::permissions::AlterAcls;
 use crate::access::quotas::AlterQuota;
 use crate::access::scram::Credentials;
 use crate::access::users::{Secret, User, credentials_of, kept_of, mechanism_of, number_of};
+use crate::transactions::TRANSACTIONS_TOPIC;
 
 /// One decided change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,6 +156,8 @@ const KIND_USER: u8 = 2;
 const KIND_ACLS: u8 = 3;
 const KIND_QUOTA: u8 = 4;
 const KIND_LAYOUT: u8 = 5;
+/// The topic of transactional ids comes into being. It is said as in form 1, but so that releases without transactions do not read on.
+const KIND_TRANSACTIONS: u8 = 6;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,12 +196,13 @@ impl core::error::Error for UnreadableChange {}
 
 impl Change {
     /// The lowest level of the metadata log that has such a record.
-    pub const fn level(&self) -> Level {
+    pub fn level(&self) -> Level {
         match self {
             Self::AlterGroups { level, .. } => *level,
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
             Self::AlterQuota(_) => Level::QUOTAS,
             Self::Layout(_) => Level::LAYOUT,
+            Self::CreateTopic { name, .. } if name == TRANSACTIONS_TOPIC => Level::TRANSACTIONS,
             Self::CreateTopic { .. }
             | Self::AlterTopic { .. }
             | Self::AddPartitions { .. }
@@ -212,8 +216,13 @@ impl Change {
     pub fn encode(&self) -> Vec<u8> {
         match self.clone() {
             Self::CreateTopic { id, name, partitions, replication_factor, configs } => {
+                let head: &[u8] = if name == TRANSACTIONS_TOPIC {
+                    &[FORM_KINDS, KIND_TRANSACTIONS, 1]
+                } else {
+                    &[FORM_TOPICS]
+                };
                 let create = TopicChange::CreateTopic { id, name, partitions, replication_factor, configs };
-                record(&[FORM_TOPICS], rkyv::to_bytes(&create))
+                record(head, rkyv::to_bytes(&create))
             }
             Self::AlterTopic { id, configs } => {
                 record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }))
@@ -261,7 +270,7 @@ impl Change {
     pub fn decode(value: &[u8]) -> Result<Self, UnreadableChange> {
         let malformed = |_: ArchiveError| UnreadableChange::Malformed;
         match value {
-            [FORM_TOPICS, body @ ..] => {
+            [FORM_TOPICS, body @ ..] | [FORM_KINDS, KIND_TRANSACTIONS, 1, body @ ..] => {
                 rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed)
             }
             [FORM_MEMBERS, body @ ..] => {

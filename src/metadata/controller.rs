@@ -28,6 +28,7 @@ use crate::groups::OFFSETS_TOPIC;
 use crate::groups::host::offsets_topic;
 use crate::host::mail::RequestNumber;
 use crate::plural::{agreeing, counted};
+use crate::transactions::TRANSACTIONS_TOPIC;
 
 /// Longest topic name, Kafka's own.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
@@ -343,6 +344,14 @@ impl Controller {
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Change>), Refusal> {
         match command {
+            Command::Create(request)
+                if request.name == TRANSACTIONS_TOPIC && self.level < Level::TRANSACTIONS =>
+            {
+                Err(Refusal {
+                    reason: Reason::Unsupported,
+                    message: Level::TRANSACTIONS_TOO_EARLY.to_owned(),
+                })
+            }
             Command::Create(request) => self.create(catalog, request),
             // A group may have settings before there is any.
             Command::Alter(AlterTopic { name, set, .. })

@@ -8,7 +8,7 @@
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 use ringmain_wire::peer::{
-    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, USERS_VERSION, VERSION_MIN,
+    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
 };
 
 use crate::host::ShardHost;
@@ -18,7 +18,14 @@ use crate::host::ShardHost;
 pub struct Level(u8);
 
 /// By level, the first version of the protocol between nodes that reads it.
-const SINCE: [u16; 5] = [VERSION_MIN, METADATA_KINDS_VERSION, USERS_VERSION, QUOTAS_VERSION, LAYOUT_VERSION];
+const SINCE: [u16; 6] = [
+    VERSION_MIN,
+    METADATA_KINDS_VERSION,
+    USERS_VERSION,
+    QUOTAS_VERSION,
+    LAYOUT_VERSION,
+    TRANSACTIONS_VERSION,
+];
 
 impl Level {
     /// What every release reads.
@@ -31,8 +38,14 @@ impl Level {
     pub const QUOTAS: Self = Self(3);
     /// Nodes join and leave, and partitions move.
     pub const LAYOUT: Self = Self(4);
+    /// There are transactions.
+    pub const TRANSACTIONS: Self = Self(5);
     /// What this release reads.
-    pub const NEWEST: Self = Self::LAYOUT;
+    pub const NEWEST: Self = Self::TRANSACTIONS;
+
+    /// Why there are none yet.
+    pub(crate) const TRANSACTIONS_TOO_EARLY: &str =
+        "not every node has said that it has transactions; start all nodes, with a release that has them";
 
     /// The level that a node reads which speaks this version of the protocol, as far as this release knows.
     pub fn read_by(protocol: u16) -> Self {

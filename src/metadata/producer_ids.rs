@@ -52,6 +52,16 @@ impl ShardHost {
         Flow::Next
     }
 
+    /// An id that nobody else has, if one is at hand; if not, some are asked for.
+    pub(crate) fn take_producer_id(&mut self, effects: &mut Effects<Mail>) -> Option<ProducerId> {
+        let id = self.producer_ids.left.next().map(ProducerId);
+        let has_room = self.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request);
+        if id.is_none() && !self.producer_ids.asked && has_room {
+            self.ask_block(effects);
+        }
+        id
+    }
+
     fn ask_block(&mut self, effects: &mut Effects<Mail>) {
         self.producer_ids.asked = true;
         let number = self.requests.insert(Waiting::ProducerIds);

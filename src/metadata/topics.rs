@@ -102,6 +102,7 @@ impl ShardHost {
             Some(Waiting::Steward) => self.handle_steward_decided(&decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
+            Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(decision),
             other => unreachable!("a decision that nobody waits for: {other:?}"),
         }
     }
@@ -209,6 +210,7 @@ impl ShardHost {
             self.leave_to_founder(effects);
             self.want_members();
             self.groups.note_moved();
+            self.transactions.note_moved();
         }
         if let Change::Layout(change) = change {
             self.follow_layout(change, changes.moved, effects);

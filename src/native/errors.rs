@@ -10,6 +10,9 @@ pub(crate) const fn code_of(reason: Reason) -> ErrorCode {
         Reason::Unsupported | Reason::NotPermitted => ErrorCode::Unsupported,
         // None of their own was there when these codes were released: the message says more.
         Reason::InvalidRequest | Reason::UserExists | Reason::UnknownUser => ErrorCode::InvalidRequest,
+        Reason::InvalidTransactionState | Reason::TransactionAbortable | Reason::UnknownTransaction => {
+            ErrorCode::InvalidRequest
+        }
         Reason::InvalidTopicName => ErrorCode::InvalidTopicName,
         Reason::InvalidConfig | Reason::NeverEnoughCopies => ErrorCode::InvalidConfig,
         Reason::InvalidPartitions => ErrorCode::InvalidPartitions,
@@ -29,7 +32,7 @@ pub(crate) const fn code_of(reason: Reason) -> ErrorCode {
         Reason::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
         Reason::ShuttingDown => ErrorCode::ShuttingDown,
         Reason::TimedOut | Reason::StoredOnTooFewCopies => ErrorCode::TimedOut,
-        Reason::OverBudget | Reason::TooFewCopies => ErrorCode::OverBudget,
+        Reason::OverBudget | Reason::TooFewCopies | Reason::NotEnrolled => ErrorCode::OverBudget,
         Reason::DiskFull => ErrorCode::DiskFull,
         Reason::PartitionDamaged => ErrorCode::PartitionDamaged,
         Reason::StorageFailed => ErrorCode::StorageFailed,

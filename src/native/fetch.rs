@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::errors::ErrorCode;
@@ -45,6 +46,7 @@ impl ShardHost {
             bytes_max: part.bytes_max,
             leader_epoch: part.leader_epoch,
             from_leader: false,
+            isolation: Isolation::Committed,
         });
         let request = FetchRequest {
             wait_max: Duration::from_millis(u64::from(request.wait_ms_max)),

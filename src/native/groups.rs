@@ -15,12 +15,15 @@ use ringmain_wire::native::groups::{
     ListGroupsRequest, ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
+use ringmain_wire::native::transactions::TransactionErrorCode;
+use ringmain_wire::peer::EnrolledCommit;
+
 use super::Form;
 use crate::groups::host::Original;
 use crate::groups::{
-    Answer, Caller, CommitOffset, CommitOffsets, Committed, DeleteOffsets, FetchOffsets, GroupDescription,
-    GroupError, GroupSummary, JoinGroup, Joined, LeaveGroup, Leaving, ListGroups, MemberDescription,
-    MemberStep, Protocol, Rebalance, Request, SyncGroup, Synced, TopicOffsets,
+    Answer, Caller, CommitOffset, CommitOffsets, Committed, DeleteOffsets, Enrolment, FetchOffsets,
+    GroupDescription, GroupError, GroupSummary, JoinGroup, Joined, LeaveGroup, Leaving, ListGroups,
+    MemberDescription, MemberStep, Protocol, Rebalance, Request, SyncGroup, Synced, TopicOffsets,
 };
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -65,7 +68,12 @@ pub(crate) fn question(api: Api, body: &[u8]) -> Result<Option<Request>, FrameEr
         Api::SyncGroup => sync(frame::decode(body)?),
         Api::GroupHeartbeat => Request::Heartbeat(caller(frame::decode::<GroupHeartbeatRequest>(body)?.from)),
         Api::LeaveGroup => leave(frame::decode(body)?),
-        Api::CommitOffsets => commit(frame::decode(body)?),
+        Api::CommitOffsets => Request::Commit(commit(frame::decode(body)?)),
+        // Only another node asks so, which has asked the coordinator of the transaction.
+        Api::CommitInTransaction => {
+            let EnrolledCommit { holder, enrolled, commit: offsets } = frame::decode(body)?;
+            Request::CommitInTransaction(Enrolment { holder, enrolled }, commit(offsets))
+        }
         Api::CommittedOffsets => fetch(frame::decode(body)?),
         Api::DeleteOffsets => {
             let DeleteOffsetsRequest { group, partitions } = frame::decode(body)?;
@@ -105,7 +113,12 @@ impl Form {
                 self.encode(&GroupResults { error, results: results.iter().map(number).collect() })
             }
             Answer::FetchOffsets(topics) => {
-                let (error, topics) = split(topics);
+                // Released clients know this code, and ask again.
+                let is_stable =
+                    |topics: &[TopicOffsets]| topics.iter().all(|topic| topic.unstable.is_empty());
+                let (error, topics) = split(topics.and_then(|topics| {
+                    if is_stable(&topics) { Ok(topics) } else { Err(GroupError::Loading) }
+                }));
                 let offsets = topics.into_iter().flat_map(offsets).collect();
                 self.encode(&CommittedOffsetsResponse { error, offsets })
             }
@@ -118,6 +131,7 @@ impl Form {
                     self.encode(&DescribeGroupResponse { error: code(&error), ..Default::default() })
                 }
             },
+            Answer::EndTransaction(_) => unreachable!("no client writes markers"),
             Answer::List(_) => unreachable!("a list is made of several answers"),
         }
     }
@@ -172,7 +186,7 @@ fn leave(request: LeaveGroupRequest) -> Request {
     Request::Leave(LeaveGroup { group: request.group, members: members.collect() })
 }
 
-fn commit(request: CommitOffsetsRequest) -> Request {
+pub(super) fn commit(request: CommitOffsetsRequest) -> CommitOffsets {
     let offset = |offset: GroupOffset| CommitOffset {
         topic: offset.topic,
         partition: offset.partition,
@@ -181,14 +195,16 @@ fn commit(request: CommitOffsetsRequest) -> Request {
         metadata: offset.metadata,
     };
     let offsets = request.offsets.into_iter().map(offset).collect();
-    Request::Commit(CommitOffsets { from: caller(request.from), retention: None, offsets })
+    CommitOffsets { from: caller(request.from), retention: None, offsets }
 }
 
 fn fetch(request: CommittedOffsetsRequest) -> Request {
     let topics = request.partitions.map(|partitions| {
         partitions.into_iter().map(|partition| (partition.topic, vec![partition.partition])).collect()
     });
-    Request::FetchOffsets(FetchOffsets { group: request.group, topics, member: None })
+    // Who asks for all is a tool, and reads nothing.
+    let wants_stable = topics.is_some();
+    Request::FetchOffsets(FetchOffsets { group: request.group, topics, member: None, wants_stable })
 }
 
 fn partition(partition: GroupPartition) -> (String, PartitionIndex) {
@@ -212,9 +228,12 @@ fn number(result: &Result<(), GroupError>) -> u16 {
     result.as_ref().map_or_else(code, |()| 0)
 }
 
-/// Both protocols have the same numbers.
+/// Both protocols have the same numbers, but the native one has only one for a producer that is fenced.
 fn code(error: &GroupError) -> u16 {
-    error.kafka_code().cast_unsigned()
+    match error {
+        GroupError::FencedProducer => TransactionErrorCode::Fenced.number(),
+        _ => error.kafka_code().cast_unsigned(),
+    }
 }
 
 fn joined_body(joined: Result<Joined, GroupError>) -> JoinGroupResponse {
@@ -247,7 +266,7 @@ fn joined_body(joined: Result<Joined, GroupError>) -> JoinGroupResponse {
 }
 
 fn offsets(topic: TopicOffsets) -> impl Iterator<Item = GroupOffset> {
-    let TopicOffsets { topic, partitions } = topic;
+    let TopicOffsets { topic, partitions, .. } = topic;
     partitions.into_iter().map(move |(partition, committed)| match committed {
         Some(Committed { offset, leader_epoch, metadata, at, .. }) => {
             GroupOffset { topic: topic.clone(), partition, offset, leader_epoch, metadata, committed_at: at }

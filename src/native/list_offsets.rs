@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
@@ -36,6 +37,7 @@ impl ShardHost {
             return Flow::Next;
         }
         let wanted = request.parts.into_iter().map(|part| OffsetWanted {
+            isolation: Isolation::Committed,
             partition: PartitionId::new(part.topic, part.partition),
             leader_epoch: LeaderEpoch(-1),
             position: match part.timestamp {

@@ -18,6 +18,7 @@ mod producer;
 mod quotas;
 mod stats;
 mod topics;
+mod transactions;
 mod users;
 mod vouching;
 
@@ -134,7 +135,8 @@ impl ShardHost {
             self.refuse(from, header.api, header.correlation, ErrorCode::Unsupported, problem);
             return Flow::Next;
         }
-        let takes_batches = matches!(api, Some(Api::Produce | Api::ProduceToLeader));
+        let takes_batches =
+            matches!(api, Some(Api::Produce | Api::ProduceToLeader | Api::ProduceInTransaction));
         if !takes_batches && !frame.payload.is_empty() {
             let problem = "only a produce request carries batches";
             self.refuse(from, header.api, header.correlation, ErrorCode::MalformedRequest, problem);
@@ -186,6 +188,12 @@ impl ShardHost {
             Some(Api::Decommission) => self.native_decommission(from, frame, effects),
             Some(Api::Recover) => self.native_recover(from, frame, effects),
             Some(Api::ListQuotas) => self.native_list_quotas(from, frame),
+            Some(Api::InitTransactions) => self.native_init_transactions(from, frame),
+            Some(Api::ProduceInTransaction) => self.native_produce_in_transaction(now.mono, from, frame),
+            Some(Api::CommitInTransaction) => self.native_commit_in_transaction(from, frame),
+            Some(Api::EndTransaction) => self.native_end_transaction(from, frame),
+            Some(Api::AbortTransaction) => self.native_abort_transaction(from, frame),
+            Some(Api::ListTransactions) => self.native_list_transactions(from, frame),
             Some(Api::InitProducer) => self.native_init_producer(from, frame, effects),
             Some(
                 api @ (Api::JoinGroup

@@ -69,6 +69,12 @@ const fn need_of(api: Api) -> Need {
         | Api::ListGroups
         | Api::DescribeGroup
         | Api::DeleteGroup
+        | Api::InitTransactions
+        | Api::ProduceInTransaction
+        | Api::CommitInTransaction
+        | Api::EndTransaction
+        | Api::AbortTransaction
+        | Api::ListTransactions
         | Api::TopicSizes => Need::Named,
     }
 }
@@ -106,7 +112,7 @@ impl ShardHost {
         is_permitted
     }
 
-    fn refuse_permission(&mut self, from: &Requester, frame: &Frame<'_>, words: &str) {
+    pub(super) fn refuse_permission(&mut self, from: &Requester, frame: &Frame<'_>, words: &str) {
         self.refuse(from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, words);
     }
 
@@ -135,6 +141,9 @@ impl ShardHost {
             Request::Delete(_) => (Operation::Delete, Operation::Delete, Vec::new()),
             // Groups that may not be seen are left out.
             Request::List(_) => return true,
+            Request::CommitInTransaction(..) | Request::EndTransaction(_) => {
+                unreachable!("no client asks that itself")
+            }
             Request::ConsumerHeartbeat(_) | Request::DescribeConsumers(_) => {
                 unreachable!("native clients speak the classic protocol")
             }

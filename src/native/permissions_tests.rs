@@ -2,7 +2,7 @@
 
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};
-use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::errors::NOT_PERMITTED;
 use ringmain_wire::native::frame::{Body, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::groups::{
@@ -20,6 +20,10 @@ use ringmain_wire::native::messages::{
     TopicSizesResponse,
 };
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::transactions::{
+    AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
+    ListTransactionsRequest, ProduceInTransactionRequest,
+};
 use ringmain_wire::native::users::AlterUserRequest;
 
 use super::*;
@@ -224,6 +228,33 @@ fn about_groups() -> Vec<Asked> {
     ]
 }
 
+fn about_transactions() -> Vec<Asked> {
+    use Operation::{Describe, Read, Write};
+    let id = || "transfers".to_owned();
+    let of_id = |api, bytes, operation| (api, bytes, operation, Resource::transactional_id("transfers"));
+    let init = InitTransactionsRequest { id: id(), timeout_ms: 0 };
+    let end = EndTransactionRequest { id: id(), ..Default::default() };
+    let list = ListTransactionsRequest { id: Some(id()), only_open: false };
+    let partition = PartitionId { topic: TOPIC, index: PartitionIndex(0) };
+    let produce = ProduceInTransactionRequest { id: id(), partition };
+    let produce = request(Api::ProduceInTransaction, &produce, &batch());
+    let from = GroupCaller { group: "billing".to_owned(), ..GroupCaller::default() };
+    let commit = CommitOffsetsRequest { from, offsets: Vec::new() };
+    let commit = CommitInTransactionRequest { id: id(), commit, ..Default::default() };
+    let commit = request(Api::CommitInTransaction, &commit, &[]);
+    let abort = AbortTransactionRequest { id: id() };
+    vec![
+        of_id(Api::InitTransactions, request(Api::InitTransactions, &init, &[]), Write),
+        of_id(Api::EndTransaction, request(Api::EndTransaction, &end, &[]), Write),
+        of_id(Api::AbortTransaction, request(Api::AbortTransaction, &abort, &[]), Write),
+        of_id(Api::ListTransactions, request(Api::ListTransactions, &list, &[]), Describe),
+        of_id(Api::ProduceInTransaction, produce.clone(), Write),
+        (Api::ProduceInTransaction, produce, Write, Resource::topic("orders")),
+        of_id(Api::CommitInTransaction, commit.clone(), Write),
+        (Api::CommitInTransaction, commit, Read, Resource::group("billing")),
+    ]
+}
+
 fn about_the_cluster() -> Vec<Asked> {
     let cluster = |api, bytes, operation| (api, bytes, operation, Resource::CLUSTER);
     let ask = |api| cluster(api, request(api, &(), &[]), Operation::Describe);
@@ -256,7 +287,7 @@ fn about_the_cluster() -> Vec<Asked> {
 
 #[test]
 fn each_api_needs_its_permission_and_no_other() {
-    let all = [about_topics(), about_groups(), about_the_cluster()].concat();
+    let all = [about_topics(), about_groups(), about_transactions(), about_the_cluster()].concat();
     // Lists leave out what may not be seen, greetings are for everybody, and the gateway of the node shows that it is that.
     let of_gateway = [Api::Vouch, Api::CheckPassword];
     let of_nobody =
@@ -267,8 +298,14 @@ fn each_api_needs_its_permission_and_no_other() {
     }
     for (api, request, operation, resource) in all {
         let mut node = node(false);
-        // What concerns a group and its topics needs both.
+        // What concerns two things, such as a group and its topics, needs both.
+        let of_id = Resource::transactional_id("transfers");
         match api {
+            Api::ProduceInTransaction | Api::CommitInTransaction if resource.kind != of_id.kind => {
+                permit(&mut node, Operation::Write, of_id);
+            }
+            Api::ProduceInTransaction => permit(&mut node, Operation::Write, Resource::topic("orders")),
+            Api::CommitInTransaction => permit(&mut node, Operation::Read, Resource::group("billing")),
             Api::CommitOffsets => permit(&mut node, Operation::Read, Resource::group("billing")),
             Api::DeleteOffsets => permit(&mut node, Operation::Delete, Resource::group("billing")),
             _ => {}

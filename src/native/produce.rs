@@ -48,7 +48,7 @@ impl ShardHost {
             *payload = rest;
             let index = PartitionIndex(part.partition.0.to_native());
             let partition = PartitionId::new(TopicId(part.topic.0), index);
-            Some(ProducePart { partition, order: Order::ByClient, batch })
+            Some(ProducePart { partition, order: Order::ByClient, sender: None, batch })
         });
         let flow = self.produce(now, from, Some(Form::of(frame).into()), acks, parts, effects);
         if flow == Flow::Next {

@@ -25,7 +25,8 @@ impl ShardHost {
     ) -> Flow {
         let Some(request) = self.decode::<InitProducerRequest>(from, frame) else { return Flow::Next };
         if request.transactional_id.is_some() {
-            let problem = "transactions are not in this version; leave the transactional id out";
+            let problem =
+                "this request gives ids to producers without transactions; leave the transactional id out";
             self.refuse(from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, problem);
             return Flow::Next;
         }

@@ -55,3 +55,20 @@ fn a_cluster_whose_nodes_and_copies_come_and_go_loses_nothing() {
         assert!(outcome.acknowledged > 0, "seed {seed}");
     }
 }
+
+#[test]
+fn transactions_are_whole_or_absent() {
+    for seed in 0..8 {
+        let outcome = cluster::run_transactions(seed);
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        assert!(outcome.met.contains_key("transaction committed"), "seed {seed}");
+    }
+    assert_eq!(cluster::run_transactions(0).trace_hash, cluster::run_transactions(0).trace_hash);
+}
+
+#[test]
+fn a_transaction_that_a_late_request_ends_is_noticed() {
+    let mut failures = (0..40).filter_map(|seed| cluster::run_careless_transactions(seed).failure);
+    let is_torn = |what: &str| what.starts_with("transaction ") && what.contains("; but ");
+    assert!(failures.any(|(violation, _)| is_torn(&violation.what)));
+}

@@ -23,6 +23,7 @@ const LOGIC: &[&str] = &[
     "src/native",
     "src/kafka",
     "src/groups",
+    "src/transactions",
     "src/peer",
     "src/cluster",
 ];

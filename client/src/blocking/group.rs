@@ -13,7 +13,7 @@ use crate::error::ClientError;
 #[derive(Debug)]
 pub struct GroupConsumer {
     // Before the carrier: its end is told to a runtime that still runs.
-    member: driver::GroupConsumer,
+    pub(super) member: driver::GroupConsumer,
     carrier: Arc<Carrier>,
 }
 

@@ -5,6 +5,7 @@
 
 mod group;
 mod layout;
+mod transactions;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -30,6 +31,7 @@ use crate::error::ClientError;
 use crate::security::Security;
 
 pub use self::group::GroupConsumer;
+pub use self::transactions::{Transaction, TransactionalProducer};
 
 /// A client of one cluster; see [`driver::Client`].
 #[derive(Clone, Debug)]

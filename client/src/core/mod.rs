@@ -22,7 +22,7 @@ mod links;
 mod metrics;
 mod outages;
 mod polling;
-mod producer;
+pub(crate) mod producer;
 mod pulse;
 mod receiving;
 mod request;

@@ -19,6 +19,7 @@ mod producer;
 mod quotas;
 mod receipt;
 mod records;
+mod transactions;
 mod users;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ pub use self::group::{
 pub use self::producer::Producer;
 pub use self::receipt::{Delivered, PendingDelivery};
 pub use self::records::Records;
+pub use self::transactions::{Transaction, TransactionalProducer};
 
 use self::clock::WallClock;
 use self::group::Attendance;
@@ -151,8 +153,8 @@ impl Client {
         self
     }
 
-    /// The same client, whose questions about consumer groups fail after `patience` where no coordinator can answer them. Without that
-    /// they are asked again until the request times out, in case another node takes the group over.
+    /// The same client, whose questions about consumer groups and transactions fail after `patience` where no coordinator can answer
+    /// them. Without that they are asked again until the request times out, in case another node takes over.
     #[must_use]
     pub fn with_group_patience(self, patience: Duration) -> Self {
         Self { group_patience: patience, ..self }

@@ -22,6 +22,7 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use crate::event::FileError;
 use crate::inspection::InspectionDamage;
 use crate::partition::epochs::EpochTable;
+use crate::partition::transactions::AbortedSet;
 
 pub use keys::KEYS_MAX;
 pub use sieve::DECOMPRESSED_BYTES_MAX;
@@ -44,6 +45,10 @@ pub struct CompactionRequest {
     pub epochs: EpochTable,
     /// Where batches begin whose producers may send them again, in order: their headers stay.
     pub remembered: Vec<Offset>,
+    /// Transactions whose records go, and replace nothing. All others in these segments are committed.
+    pub aborted: AbortedSet,
+    /// Nothing else goes, and all batches keep their offsets.
+    pub only_aborted: bool,
     /// The time that it is.
     pub now: TimestampMs,
     /// How long a record without a value stays after its first compaction, in milliseconds (`delete.retention.ms`).

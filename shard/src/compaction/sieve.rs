@@ -1,10 +1,13 @@
 //! Which records of a batch stay, and what is left of it.
 
+use std::collections::BTreeSet;
+
 use ringmain_wire::batch::{BatchHeader, RecordReader, retain};
-use ringmain_wire::ids::{Offset, TimestampMs};
+use ringmain_wire::ids::{Offset, ProducerId, TimestampMs};
 
 use super::CompactionRequest;
 use super::keys::KeyTable;
+use crate::partition::transactions::AbortedSet;
 
 /// The most that a batch may decompress to. One that is longer, or garbled, has no keys for compaction and stays whole;
 /// topics that compact take none.
@@ -28,6 +31,9 @@ pub(super) struct Sieve {
     delete_horizon: TimestampMs,
     /// Which records of the batch in hand stay.
     stays: Vec<bool>,
+    aborted: AbortedSet,
+    /// Producers of whose transaction records have stayed: so does its marker.
+    unmarked: BTreeSet<ProducerId>,
 }
 
 /// What is left of a batch.
@@ -55,6 +61,8 @@ impl Sieve {
             now: request.now,
             delete_horizon: TimestampMs(request.now.get().saturating_add(retention)),
             stays: Vec::new(),
+            aborted: request.aborted.clone(),
+            unmarked: BTreeSet::new(),
         }
     }
 
@@ -70,8 +78,9 @@ impl Sieve {
 
     /// Notes the keys of the next batch. False when there is no room for all: then no further batch may be noted.
     pub(super) fn note(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
-        let is_there = header.next_offset() > self.log_start;
-        if let Some(reader) = is_there.then(|| opened(header, batch)).flatten() {
+        let counts =
+            header.next_offset() > self.log_start && !header.is_control() && !self.aborted.has(header);
+        if let Some(reader) = counts.then(|| opened(batch)).flatten() {
             for record in reader.records().map_while(Result::ok) {
                 if record.offset < self.upto {
                     continue;
@@ -88,10 +97,23 @@ impl Sieve {
 
     /// Writes what is left of a batch behind `out`, if that is a part of it.
     pub(super) fn sift(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Left {
-        if header.records == 0 || header.next_offset() <= self.log_start {
+        if header.records == 0 || header.next_offset() <= self.log_start || self.aborted.has(header) {
             return Left::Nothing;
         }
-        let Some(reader) = opened(header, batch) else {
+        if header.is_control() && self.unmarked.remove(&header.producer) {
+            return Left::Whole;
+        }
+        let left = self.sift_records(header, batch, out);
+        if header.is_transactional() && !header.is_control() && left != Left::Nothing {
+            self.unmarked.insert(header.producer);
+        }
+        left
+    }
+
+    /// A marker that has nothing left to end goes as a record without a value does: when all copies have it, and readers have had their
+    /// time.
+    fn sift_records(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Left {
+        let Some(reader) = opened(batch) else {
             self.has_unread |= !header.is_control();
             return Left::Whole;
         };
@@ -105,9 +127,10 @@ impl Sieve {
                 self.has_unread = true;
                 return Left::Whole;
             };
-            let is_deletion = record.key.is_some() && record.value.is_none();
+            let key = record.key.filter(|_| !header.is_control());
+            let is_deletion = header.is_control() || key.is_some() && record.value.is_none();
             let is_due = is_deletion && are_deletions_due && record.offset < self.deletions_upto;
-            let is_replaced = || record.key.is_some_and(|key| self.keys.is_replaced(key, record.offset));
+            let is_replaced = || key.is_some_and(|key| self.keys.is_replaced(key, record.offset));
             let is_judged = record.offset < self.upto;
             let stays = !(is_judged && (is_due || is_replaced()));
             keeps_deletion |= stays && is_deletion;
@@ -131,9 +154,6 @@ impl Sieve {
     }
 }
 
-/// The records of a batch, if it has keys for compaction: markers of transactions have none, and whether a transaction's records
-/// count is not for their keys to say.
-fn opened<'a>(header: &BatchHeader, batch: &'a [u8]) -> Option<RecordReader<'a>> {
-    let is_plain = !header.is_control() && !header.is_transactional();
-    is_plain.then(|| RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).ok()).flatten()
+fn opened(batch: &[u8]) -> Option<RecordReader<'_>> {
+    RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).ok()
 }

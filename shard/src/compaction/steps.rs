@@ -197,6 +197,10 @@ impl Compaction {
             }),
             Some(output) => walk.handle_read(bytes, &mut |header, stood| {
                 batch.clear();
+                if request.only_aborted {
+                    let emptied = request.aborted.has(header).then(|| emptied(header));
+                    return output.push(emptied.as_ref().map_or(stood, |emptied| emptied));
+                }
                 match sieve.sift(header, stood, batch) {
                     Left::Whole => output.push(stood),
                     Left::Part => output.push(batch),

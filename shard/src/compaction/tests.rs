@@ -7,8 +7,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use ringmain_wal::names::segment_file_name;
 use ringmain_wal::segment::{Scan, ScanEnd};
+use ringmain_wal::state::AbortedTransaction;
 use ringmain_wire::batch::{
-    BatchBuilder, BatchHeader, Codec, HEADER_BYTES, RecordReader, stamp, stamp_append_time,
+    BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Marker, RecordReader, stamp, stamp_append_time,
 };
 use ringmain_wire::ids::{LeaderEpoch, ProducerEpoch, ProducerId, ProducerSequence};
 
@@ -152,6 +153,8 @@ impl Log {
             deletions_upto: Offset(i64::MAX),
             epochs: self.epochs.clone(),
             remembered: self.remembered.clone(),
+            aborted: AbortedSet::default(),
+            only_aborted: false,
             now: TimestampMs(now),
             delete_retention_ms: RETENTION_MS,
             keys_max,
@@ -364,4 +367,52 @@ fn damage_ends_a_compaction_before_anything_is_replaced() {
     let result = log.compact(log.request(0, 100, 1));
     assert!(matches!(result, Err(Obstacle::Damaged { position: 0, .. })), "{result:?}");
     assert_eq!((log.extents[0].revision, log.compacted_upto), (0, Offset::ZERO));
+}
+
+#[test]
+fn aborted_records_replace_nothing_and_markers_go_after_their_records() {
+    const MARKERS_KEY: &[u8] = &[0, 0, 0, 1];
+    let record = |producer: Option<i64>, key: &[u8]| {
+        let mut builder = BatchBuilder::new(Codec::None);
+        if let Some(producer) = producer {
+            builder.set_producer(ProducerId(producer), ProducerEpoch(0), ProducerSequence(0));
+            builder.set_transactional();
+        }
+        builder.append(TimestampMs(0), Some(key), Some(b"value"), &[]);
+        builder.finish().unwrap()
+    };
+    let marker = |producer, commits| {
+        let (producer, epoch, coordinator_epoch) = (ProducerId(producer), ProducerEpoch(0), LeaderEpoch(0));
+        Marker { producer, epoch, commits, coordinator_epoch, decided_at: None, first: None }
+            .encode(TimestampMs(0))
+    };
+    let batches = [
+        record(None, b"a"),
+        record(Some(1), b"a"),
+        record(Some(2), b"b"),
+        marker(1, false),
+        marker(2, true),
+        record(Some(1), b"c"),
+        marker(1, true),
+        record(None, b"c"),
+        record(None, MARKERS_KEY),
+    ];
+    let mut log = Log::default();
+    log.epochs.record(LeaderEpoch(0), Offset(0));
+    for (offset, batch) in (0..).zip(batches) {
+        let mut batch = batch.to_vec();
+        stamp(&mut batch, Offset(offset), LeaderEpoch(0));
+        log.settle(batch, offset, offset + 1);
+    }
+    let mut left_after = |now, deletions_upto| {
+        let aborted = [AbortedTransaction { producer: ProducerId(1), first: Offset(1), marker: Offset(3) }];
+        let request = log.request(now, 100, 2);
+        log.compact(CompactionRequest { aborted: aborted.into_iter().collect(), deletions_upto, ..request })
+            .unwrap();
+        (log.found().0.iter().map(|(offset, ..)| *offset).collect::<Vec<_>>(), log.forgotten_upto.get())
+    };
+    let due = RETENTION_MS.cast_signed();
+    assert_eq!(left_after(0, Offset(9)), (vec![0, 2, 3, 4, 6, 7, 8], 0));
+    assert_eq!(left_after(due, Offset(3)), (vec![0, 2, 3, 4, 6, 7, 8], 0), "a copy may lack them");
+    assert_eq!(left_after(due, Offset(9)), (vec![0, 2, 4, 7, 8], 7));
 }

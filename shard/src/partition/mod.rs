@@ -8,7 +8,9 @@ pub mod epochs;
 pub mod producers;
 pub mod segments;
 pub mod tail;
+pub mod transactions;
 
+mod isolation;
 mod needed;
 mod replayed;
 mod replicated;
@@ -28,8 +30,10 @@ use self::producers::{Newcomers, PRODUCER_STATE_BYTES_MAX, ProducerTable, Sequen
 use self::replicated::Replicated;
 use self::segments::Segments;
 use self::tail::{Carried, LogPlace, Tail, TailBatch};
+use self::transactions::Transactions;
 use crate::replica::position::Position;
 
+pub use self::isolation::Isolation;
 pub use self::shown::with_records;
 
 /// Parts of a state in the log, in bytes: what every one has, with the entry's own head; a segment; a leader epoch.
@@ -60,6 +64,8 @@ pub struct Partition {
     producers: ProducerTable,
     /// The producer table as it stood at `settled_end`: what truncation rebuilds from.
     producers_settled: ProducerTable,
+    /// None while it has never had one.
+    transactions: Option<Box<Transactions>>,
     needed: Needed,
     /// Rises with every truncation, and when an open segment goes away: what was begun before is stale.
     truncations: u64,
@@ -121,6 +127,7 @@ impl Partition {
             gathering: VecDeque::new(),
             producers: ProducerTable::default(),
             producers_settled: ProducerTable::default(),
+            transactions: None,
             needed: Needed::default(),
             truncations: 0,
             damaged: false,
@@ -217,7 +224,8 @@ impl Partition {
 
     /// What it remembers of producers takes that much memory, about, in bytes.
     pub fn producer_bytes(&self) -> usize {
-        self.producers.bytes() + self.producers_settled.bytes()
+        let transactions = self.transactions.as_deref().map_or(0, Transactions::bytes);
+        self.producers.bytes() + self.producers_settled.bytes() + transactions
     }
 
     /// What its [state](Self::state) takes in the log at most, in bytes.
@@ -226,6 +234,7 @@ impl Partition {
         let epochs = self.epochs.rows().len();
         STATE_HEAD_BYTES
             + self.replication_bytes_max()
+            + self.transactions.as_deref().map_or(0, Transactions::state_bytes_max)
             + self.segments.extents().len() * STATE_SEGMENT_BYTES
             + epochs * STATE_EPOCH_BYTES
             + producers * PRODUCER_STATE_BYTES_MAX
@@ -235,6 +244,7 @@ impl Partition {
     pub fn keep_latest_producers(&mut self, producers: usize) {
         self.producers.keep_latest(producers);
         self.producers_settled.keep_latest(producers);
+        self.transactions.iter_mut().for_each(|transactions| transactions.keep_latest(producers));
     }
 
     /// Its idempotent producers.
@@ -259,6 +269,10 @@ impl Partition {
         }
         if !self.is_leading() {
             return Admission::Refused(Reason::NotLeader);
+        }
+        // Whether its batch is one that it has sent before cannot be told any more.
+        if self.transactions().open_of(header.producer).is_some() && self.producers.has_forgotten(header) {
+            return Admission::Refused(Reason::UnknownProducer);
         }
         match self.producers.check(header, newcomers) {
             SequenceCheck::InOrder => {
@@ -370,6 +384,7 @@ impl Partition {
             self.settled_durably = cut;
         }
         self.producers_settled.truncate(cut);
+        self.transactions.iter_mut().for_each(|transactions| transactions.truncate(cut));
         self.rebuild_producers();
         let mut void = self.segments.truncate(cut);
         // A cut at the log start may have gone through a batch; nothing is left of its segment.
@@ -393,6 +408,7 @@ impl Partition {
         self.needed.note(place);
         self.note_log_start_epoch(offset.min(self.high_watermark));
         self.log_start = self.log_start.max(offset.min(self.high_watermark));
+        self.forget_aborted(self.log_start);
         let batches = self.let_go_below_log_start();
         let open = self.segments.open().map(|open| open.base);
         let gone = self.segments.drop_below(self.log_start);
@@ -436,6 +452,7 @@ impl Partition {
             is_read_only: self.damaged,
             compacted_upto: self.segments.compacted_upto(),
             replication: self.replication_state(),
+            transactions: self.transactions.as_ref().map(|all| all.snapshot(self.settled_end)),
         }
     }
 
@@ -470,6 +487,7 @@ impl Partition {
     /// Its [state](Self::state) was put into the log at `place`.
     pub fn state_logging(&mut self, place: LogPlace) {
         self.needed.logging(place, self.settled_end);
+        self.transactions.iter_mut().for_each(|transactions| transactions.settle(self.settled_end));
     }
 
     /// The state at `place` is durable. `truncations` is what [`truncations`](Self::truncations) was when it was put into
@@ -499,7 +517,12 @@ impl Partition {
 
     /// Takes out what lies compacted in segments, durably: readers get that from now on.
     pub fn let_go_compacted(&mut self) -> Tail {
-        let upto = self.segments.compacted_upto().min(self.settled_durably);
+        self.let_go_below(self.segments.compacted_upto())
+    }
+
+    /// The same of all that lies in segments below `offset`.
+    pub(crate) fn let_go_below(&mut self, offset: Offset) -> Tail {
+        let upto = offset.min(self.settled_durably);
         let mut gone = Tail::default();
         while let Some(batch) = self.tail.pop_below(upto) {
             gone.push(batch);

@@ -75,7 +75,7 @@ impl ProducerTable {
 
     /// Judges a batch before it is appended. Batches without a producer are always in order.
     pub fn check(&self, header: &BatchHeader, newcomers: Newcomers) -> SequenceCheck {
-        if !header.is_idempotent() {
+        if !has_sequence(header) {
             return SequenceCheck::InOrder;
         }
         let Some(state) = self.producers.get(&header.producer) else {
@@ -97,9 +97,14 @@ impl ProducerTable {
         }
     }
 
+    /// Whether a batch has a sequence, and nothing is remembered of its producer.
+    pub(super) fn has_forgotten(&self, header: &BatchHeader) -> bool {
+        has_sequence(header) && !self.producers.contains_key(&header.producer)
+    }
+
     /// Takes note of a batch that was appended or replayed. Never judges: what the log holds is what happened.
     pub fn record(&mut self, header: &BatchHeader, base_offset: Offset) {
-        if !header.is_idempotent() {
+        if !has_sequence(header) {
             return;
         }
         let batch = RememberedBatch {
@@ -208,6 +213,11 @@ impl ProducerState {
             SequenceCheck::Refused(Reason::OutOfOrderSequence)
         }
     }
+}
+
+/// Markers name a producer and have none, and neither have offsets that a group commits with a transaction.
+fn has_sequence(header: &BatchHeader) -> bool {
+    header.is_idempotent() && header.base_sequence.get() >= 0
 }
 
 /// From its offsets, which compaction leaves as they are, and not from how many records there are.

@@ -11,6 +11,7 @@ use super::epochs::EpochTable;
 use super::producers::ProducerTable;
 use super::segments::Segments;
 use super::tail::{LogPlace, TailBatch};
+use super::transactions::Transactions;
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 
 impl Partition {
@@ -28,6 +29,7 @@ impl Partition {
             self.epochs.record(leader_epoch, base_offset);
         }
         self.producers.record(header, base_offset);
+        self.note_transactional(header, &bytes);
         self.end = base_offset.plus(header.offsets());
         self.high_watermark = self.end;
         self.tail.push(TailBatch {
@@ -55,6 +57,7 @@ impl Partition {
             is_read_only,
             compacted_upto,
             replication,
+            transactions,
         } = state;
         while self.tail.pop_below(settled_end).is_some() {}
         // The log start may have passed what the state does not know of yet.
@@ -74,6 +77,11 @@ impl Partition {
         self.producers_settled = ProducerTable::restored(producers);
         self.producers_settled.absorb(&self.producers, settled_end..settled_upto);
         self.rebuild_producers();
+        if transactions.is_some() || self.transactions.is_some() {
+            let known = self.transactions.get_or_insert_with(|| Box::new(Transactions::new()));
+            known.restore(transactions.unwrap_or_default(), settled_end);
+            known.forget_aborted(self.log_start);
+        }
         self.needed.logged(place);
         self.let_go_below_log_start();
         self.damaged = is_read_only;

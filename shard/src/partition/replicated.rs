@@ -289,6 +289,7 @@ impl Partition {
                 voters: voters.filter(|(of, _)| *of <= epoch).cloned().collect(),
                 forgotten_upto: self.forgotten_upto(),
             }),
+            transactions: self.transactions.as_ref().map(|all| all.snapshot(offset)),
         };
         (Position { epoch, offset }, state)
     }

@@ -79,7 +79,10 @@ impl PartitionLimits {
 
 impl Resident {
     /// Whether it has records in no closed segment that should lie in one by now.
-    pub(super) fn is_aged(&self, clock: Clock) -> bool {
+    pub(super) fn is_aged(&self, clock: Clock, aborted_kept: usize) -> bool {
+        if self.has_aborted_unclosed(aborted_kept) {
+            return true;
+        }
         let Some(within_ms) = self.limits.closed_within_ms() else { return false };
         let came = match self.partition.segments().open() {
             Some(open) => Some(self.arrivals.0.get(&open.base).copied().unwrap_or(open.created)),
@@ -108,15 +111,17 @@ impl Resident {
 impl Store {
     /// Closes segments that are old enough, and has records settled that should be in one.
     pub(super) fn look_for_aged(&mut self, clock: Clock) {
+        let aborted_kept = self.aborted_kept();
         let is_free = |here: &&Resident| {
             !here.partition.is_damaged() && !self.settling.works_on(here.partition.id(), None)
         };
-        let aged = self.residents.iter().flatten().filter(|here| here.is_aged(clock)).filter(is_free);
+        let aged =
+            self.residents.iter().flatten().filter(|here| here.is_aged(clock, aborted_kept)).filter(is_free);
         let aged: Vec<PartitionId> = aged.map(|here| here.partition.id()).collect();
         for id in aged {
             self.close_open_segment(id);
             let slot = self.slots[&id];
-            if self.residents[slot.0].as_ref().is_some_and(|here| here.is_aged(clock)) {
+            if self.residents[slot.0].as_ref().is_some_and(|here| here.is_aged(clock, aborted_kept)) {
                 self.settling.aged.0.insert(id);
             }
         }

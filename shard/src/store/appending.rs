@@ -2,14 +2,15 @@
 
 use crate::reason::Reason;
 use ringmain_wal::commit::AppendOptions;
-use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::batch::{BatchHeader, Marker};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::partition::Admission;
 use crate::partition::producers::Newcomers;
+use crate::partition::transactions::MarkerCheck;
 
 use super::pending::PendingKind;
-use super::{Appended, ProduceOutcome, Slot, Store, Terms, Ticket, Until, code_of, resident};
+use super::{Appended, Marked, ProduceOutcome, Slot, Store, Terms, Ticket, Until, code_of, resident};
 
 impl Store {
     /// Appends a batch that passed [`check_produced`](ringmain_wire::batch::check_produced); `header` is its header. With
@@ -22,7 +23,7 @@ impl Store {
         append_time: Option<TimestampMs>,
         ticket: Option<Ticket>,
     ) -> ProduceOutcome {
-        let terms = Terms { until: Until::Committed, newcomers: Newcomers::AtZero };
+        let terms = Terms { until: Until::Committed, newcomers: Newcomers::AtZero, enrolled: None };
         self.produce_on(terms, id, (header, batch), append_time, ticket)
     }
 
@@ -30,7 +31,7 @@ impl Store {
     /// clients take a gap for lost records, and what they do about that may store others twice.
     pub fn produce_on(
         &mut self,
-        Terms { until, newcomers }: Terms,
+        Terms { until, newcomers, enrolled }: Terms,
         id: PartitionId,
         (header, batch): (&BatchHeader, &[u8]),
         append_time: Option<TimestampMs>,
@@ -46,7 +47,13 @@ impl Store {
         };
         let is_held_up = self.is_log_held_up();
         let partition = &resident(&mut self.residents, slot).partition;
-        let admission = partition.admit(header, newcomers);
+        let mut admission = partition.admit(header, newcomers);
+        if matches!(admission, Admission::Append { .. })
+            && !header.is_control()
+            && let Err(code) = partition.transactions().check(header, enrolled)
+        {
+            admission = Admission::Refused(code);
+        }
         match admission {
             Admission::Duplicate(batch) if !is_held_up || batch.next_offset <= partition.high_watermark() => {
                 self.counters.duplicates += 1;
@@ -57,20 +64,21 @@ impl Store {
             _ if is_held_up => return ProduceOutcome::Refused(Reason::DiskFull),
             _ => {}
         }
-        let is_metadata = id == PartitionId::METADATA;
-        if batch.len() > self.config.gathered_bytes_max && !is_metadata {
+        // Readers wait for a marker, and deleting topics gives room back.
+        let is_urgent = id == PartitionId::METADATA || header.is_control();
+        if batch.len() > self.config.gathered_bytes_max && !is_urgent {
             // There is never room for it, however long its producer waits.
             return ProduceOutcome::Refused(Reason::MessageTooLarge);
         }
-        if let Some(code) = self.pressure(is_metadata, batch.len()) {
+        if let Some(code) = self.pressure(is_urgent, batch.len()) {
             if !self.lacks_next_file() {
-                self.hurry_for(is_metadata, batch.len());
+                self.hurry_for(is_urgent, batch.len());
             }
             return ProduceOutcome::Refused(code);
         }
         let here = self.residents[slot.0].as_ref().expect("a slot that is named is taken");
         let is_replicated = here.partition.is_replicated();
-        if is_replicated && !self.may_wait_for_majority(here, batch.len()) {
+        if is_replicated && !header.is_control() && !self.may_wait_for_majority(here, batch.len()) {
             return ProduceOutcome::Refused(Reason::OverBudget);
         }
         let (base_offset, leader_epoch) = match admission {
@@ -80,7 +88,9 @@ impl Store {
         };
         // Nothing is shown before what stands in front of it.
         let is_behind_synced = here.synced_upto > here.partition.high_watermark();
-        let flush = here.limits.flush_of(is_replicated).filter(|_| !is_behind_synced);
+        // And what a transaction commits must outlast a power cut, as its other records do.
+        let flush =
+            here.limits.flush_of(is_replicated).filter(|_| !is_behind_synced && !header.is_transactional());
         let options = AppendOptions { append_time, flush };
         let appended =
             self.commit.append_batch_with(id, leader_epoch, base_offset, header.offsets(), batch, options);
@@ -90,8 +100,11 @@ impl Store {
                 let place = self.log_place(sequence);
                 let here = resident(&mut self.residents, slot);
                 let remembered = here.partition.producers().len();
+                let has_marked = here.partition.transactions().last_marker(header.producer).is_some();
+                here.partition.note_transactional(&header, batch);
                 here.partition.appended(&header, place);
-                if here.partition.producers().len() > remembered {
+                self.compaction.want(header.is_control());
+                if here.partition.producers().len() > remembered || header.is_control() && !has_marked {
                     self.settling.note_producer();
                 }
                 let (next_offset, once_written) = (here.partition.end(), flush.is_some());
@@ -115,6 +128,41 @@ impl Store {
                 ProduceOutcome::Waiting
             }
             Err(refused) => ProduceOutcome::Refused(code_of(refused)),
+        }
+    }
+
+    /// Ends a transaction in a partition. There is room for that where there is none for records, unless the disk is full.
+    ///
+    /// # Errors
+    /// Why nothing was appended; [`Reason::TimedOut`] where the same marker is there and not committed yet.
+    pub fn mark(
+        &mut self,
+        id: PartitionId,
+        marker: &Marker,
+        now: TimestampMs,
+        ticket: Ticket,
+    ) -> Result<Marked, Reason> {
+        let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
+        if !partition.is_leading() {
+            return Err(Reason::NotLeader);
+        }
+        let transactions = partition.transactions();
+        let batch = match transactions.check_marker(marker) {
+            MarkerCheck::Append(marker) => marker.encode(now),
+            MarkerCheck::Repeat(offset) if offset >= partition.high_watermark() => {
+                return Err(Reason::TimedOut);
+            }
+            MarkerCheck::Repeat(_) if transactions.open_of(marker.producer).is_none() => {
+                return Ok(Marked::Before);
+            }
+            MarkerCheck::Repeat(_) | MarkerCheck::Needless => return Ok(Marked::Needless),
+            MarkerCheck::Refused(code) => return Err(code),
+        };
+        let header = BatchHeader::parse(&batch).expect("a marker is a batch");
+        match self.produce(id, &header, &batch, None, Some(ticket)) {
+            ProduceOutcome::Waiting => Ok(Marked::Waiting),
+            ProduceOutcome::Duplicate(_) => unreachable!("markers have no sequence"),
+            ProduceOutcome::Refused(code) => Err(code),
         }
     }
 

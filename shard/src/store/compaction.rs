@@ -51,6 +51,7 @@ struct UnderWay {
     groups: Vec<CompactionGroup>,
     /// What was deleted below is forgotten.
     deletions_upto: Offset,
+    only_aborted: bool,
     is_cancelled: bool,
 }
 
@@ -120,8 +121,7 @@ impl Store {
         let clock = self.clock(now);
         if self.compaction.due.is_none_or(|due| due <= now.mono) {
             self.compaction.due = Some(now.mono + self.config.upkeep.compaction_every);
-            self.compaction.is_wanted =
-                self.residents.iter().flatten().any(|here| here.limits.compaction.is_some());
+            self.compaction.is_wanted = self.residents.iter().flatten().any(Resident::may_be_compacted);
             if self.is_ready() {
                 self.look_for_aged(clock);
                 self.compaction.candidates = self.dirty_partitions(clock);
@@ -133,7 +133,8 @@ impl Store {
             return self.compaction.candidates.clear();
         }
         let mut candidates = core::mem::take(&mut self.compaction.candidates);
-        let next = core::iter::from_fn(|| candidates.pop()).find_map(|id| self.compaction_of(id, clock));
+        let next = core::iter::from_fn(|| candidates.pop())
+            .find_map(|id| self.compaction_of(id, clock).or_else(|| self.purge_of(id, clock)));
         self.compaction.candidates = candidates;
         if let Some(request) = next {
             self.compaction.under_way = Some(UnderWay {
@@ -141,6 +142,7 @@ impl Store {
                 truncations: self.partition(request.partition).map_or(0, Partition::truncations),
                 groups: request.groups.clone(),
                 deletions_upto: request.deletions_upto,
+                only_aborted: request.only_aborted,
                 is_cancelled: false,
             });
             effects.push(Effect::Compact { request: Box::new(request) });
@@ -225,16 +227,23 @@ impl Store {
     fn replace<M>(&mut self, id: PartitionId, replacement: Replacement, effects: &mut Effects<M>) -> bool {
         let Replacement { sources, segment, index, compacted_upto, forgotten_upto } = replacement;
         let truncations = self.compaction.under_way.as_ref().map(|under_way| under_way.truncations);
+        let only_aborted = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.only_aborted);
         let Some(&slot) = self.slots.get(&id) else { return false };
         let partition = &mut super::resident(&mut self.residents, slot).partition;
         if Some(partition.truncations()) != truncations
-            || !partition.compacted(&sources, segment, compacted_upto)
+            || !partition.compacted(&sources, segment, compacted_upto.filter(|_| !only_aborted))
         {
             return false;
         }
         // At once: what is read from now on lacks them.
         partition.note_forgotten(forgotten_upto);
-        super::resident(&mut self.residents, slot).arrivals.forget_below(segment.end);
+        // Their records went with a pass before this one: nobody reads them any more.
+        partition.forget_aborted(forgotten_upto);
+        if only_aborted {
+            self.handle_purged(slot, segment.end);
+        } else {
+            super::resident(&mut self.residents, slot).arrivals.forget_below(segment.end);
+        }
         for source in &sources {
             self.reading.forget(id, Some(source.base), effects);
         }
@@ -267,7 +276,10 @@ impl Store {
     /// Whether what the compaction under way leaves out is to stay by now: the topic keeps all records, or a copy has begun anew, which
     /// may get what was deleted and then has to hear of the deletion.
     fn takes_too_much(&self) -> bool {
-        let Some(under_way) = &self.compaction.under_way else { return false };
+        let Some(under_way) = self.compaction.under_way.as_ref().filter(|under_way| !under_way.only_aborted)
+        else {
+            return false;
+        };
         let slot = self.slots.get(&under_way.partition);
         let here = slot.and_then(|slot| self.residents[slot.0].as_ref());
         here.is_some_and(|here| {
@@ -285,7 +297,8 @@ impl Store {
     /// Partitions of whose bytes enough were not compacted yet, or some for too long: these and those with the largest part last.
     fn dirty_partitions(&self, clock: Clock) -> Vec<PartitionId> {
         let dirty = self.residents.iter().flatten().filter_map(|here| {
-            let (_, urgency) = self.compactable(here, clock)?;
+            let purge = || here.purgeable(self.aborted_kept()).map(|_| (true, 0));
+            let urgency = self.compactable(here, clock).map(|(_, urgency)| urgency).or_else(purge)?;
             Some((urgency, here.partition.id()))
         });
         let mut dirty: Vec<_> = dirty.collect();
@@ -307,35 +320,61 @@ impl Store {
         let extents = old_enough(partition, &here.limits, clock.now);
         let parts = dirty_parts(extents, compacted_upto);
         let is_late = parts > 0 && here.is_late(extents, clock);
+        let is_possible = (is_late || parts > limits.dirty_parts) && self.can_write_anew(partition, extents);
+        is_possible.then_some((extents, (is_late, parts)))
+    }
+
+    fn can_write_anew(&self, partition: &Partition, extents: &[SegmentExtent]) -> bool {
         let is_free = |extent: &SegmentExtent| {
             let names = [extent.name(), next_name(extent)];
             !names.into_iter().any(|name| self.removal.concerns_segment(partition.id(), name))
         };
-        let is_possible = (is_late || parts > limits.dirty_parts)
-            && !partition.is_damaged()
+        !partition.is_damaged()
             && !self.compaction.set_aside.contains(&partition.id())
-            && extents.iter().all(is_free);
-        is_possible.then_some((extents, (is_late, parts)))
+            && extents.iter().all(is_free)
+    }
+
+    /// That a partition's aborted records go and no others, if that is due.
+    fn purge_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
+        let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+        let extents =
+            here.purgeable(self.aborted_kept()).filter(|it| self.can_write_anew(&here.partition, it))?;
+        let alone =
+            |extent: &SegmentExtent| CompactionGroup { sources: vec![*extent], target: next_name(extent) };
+        let request = self.request_for(here, extents.iter().map(alone).collect(), clock)?;
+        // So no keys are read.
+        Some(CompactionRequest { only_aborted: true, compacted_upto: extents.last()?.end, ..request })
     }
 
     /// The compaction of a partition, if that is due.
     fn compaction_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
         let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
         let (extents, _) = self.compactable(here, clock)?;
-        let (partition, limits) = (&here.partition, here.limits.compaction?);
+        self.request_for(here, group(extents, &here.limits), clock)
+    }
+
+    fn request_for(
+        &self,
+        here: &Resident,
+        groups: Vec<CompactionGroup>,
+        clock: Clock,
+    ) -> Option<CompactionRequest> {
+        let (partition, limits) = (&here.partition, here.limits.compaction.unwrap_or_default());
         let config = &self.config.upkeep;
-        let end = extents.last()?.end;
+        let end = groups.last()?.sources.last()?.end;
         let mut remembered: Vec<Offset> =
             partition.producers().remembered().filter(|offset| *offset < end).collect();
         remembered.sort_unstable();
         Some(CompactionRequest {
             partition: partition.id(),
-            groups: group(extents, &here.limits),
+            groups,
+            only_aborted: false,
             compacted_upto: partition.segments().compacted_upto(),
             log_start: partition.log_start(),
             deletions_upto: if partition.is_replicated() { here.held_by_all } else { Offset(i64::MAX) },
             epochs: partition.epochs().clone(),
             remembered,
+            aborted: partition.transactions().aborted_within(Offset::ZERO..end).collect(),
             now: clock.now,
             delete_retention_ms: limits.delete_retention_ms,
             keys_max: config.compaction_keys_max,
@@ -345,7 +384,7 @@ impl Store {
     }
 }
 
-/// The oldest segments up to the first that grows or that has a record too young to be replaced.
+/// The oldest segments up to the first that grows, or that has a record which is too young to be replaced or not stable.
 fn old_enough<'a>(
     partition: &'a Partition,
     limits: &PartitionLimits,
@@ -357,7 +396,10 @@ fn old_enough<'a>(
     let lag_ms = i64::try_from(lag_ms).unwrap_or(i64::MAX);
     let is_young =
         |extent: &SegmentExtent| lag_ms > 0 && newest_of(extent).get() > now.get().saturating_sub(lag_ms);
-    let end = extents.iter().position(|extent| Some(extent.base) == open || is_young(extent));
+    let stable_end = partition.stable_end();
+    let end = extents
+        .iter()
+        .position(|extent| Some(extent.base) == open || is_young(extent) || extent.end > stable_end);
     &extents[..end.unwrap_or(extents.len())]
 }
 

@@ -23,6 +23,7 @@ mod memory;
 mod outcome;
 mod pending;
 mod pressure;
+mod purge;
 mod reading;
 mod reads;
 mod removal;
@@ -54,7 +55,7 @@ use crate::time::{Mono, Now};
 pub use counters::StoreCounters;
 pub use limits::{CompactionLimits, PartitionLimits};
 pub use memory::MemoryOwner;
-pub use outcome::{Appended, Completion, ProduceOutcome, StorageFault, Terms, Until};
+pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};
 pub use reads::{Found, Read, ReadCompletion, TimeWanted};
 pub use removal::RESERVE;
 pub use retention::HeldBack;
@@ -363,7 +364,7 @@ impl Store {
     pub fn set_limits(&mut self, id: PartitionId, limits: PartitionLimits) {
         if let Some(&slot) = self.slots.get(&id) {
             resident(&mut self.residents, slot).limits = limits;
-            self.compaction.want(limits.compaction.is_some());
+            self.compaction.want(resident(&mut self.residents, slot).may_be_compacted());
         }
     }
 

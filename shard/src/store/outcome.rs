@@ -1,6 +1,7 @@
 //! What becomes of batches, at once and in the end.
 
 use crate::reason::Reason;
+use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::Ticket;
@@ -22,6 +23,8 @@ pub struct Terms {
     pub until: Until,
     /// How it may begin where it is not remembered.
     pub newcomers: Newcomers,
+    /// Where the coordinator of its transaction has said that the partition belongs to that, if it was asked.
+    pub enrolled: Option<CoordinatorPosition>,
 }
 
 /// What became of a produced batch at once.
@@ -33,6 +36,17 @@ pub enum ProduceOutcome {
     Duplicate(Appended),
     /// Nothing of it is in the log.
     Refused(Reason),
+}
+
+/// What became of a marker at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Marked {
+    /// It is in the log; its ticket completes when it is committed.
+    Waiting,
+    /// It was committed before, and is the last of what its producer has there.
+    Before,
+    /// It has nothing to end.
+    Needless,
 }
 
 /// Where a batch landed.

@@ -241,7 +241,13 @@ impl Store {
             }
             return Err(code);
         }
-        let flush = resident(&mut self.residents, slot).limits.flush_of(true);
+        let here = resident(&mut self.residents, slot);
+        if header.is_transactional() {
+            here.synced_upto = header.next_offset();
+        }
+        // What is only written must not make a transaction in front of it count as durable.
+        let flush =
+            here.limits.flush_of(true).filter(|_| here.synced_upto <= here.partition.durable().offset);
         let options = AppendOptions { append_time: None, flush };
         let (epoch, base_offset) = (header.leader_epoch, header.base_offset);
         let sequence = self
@@ -250,6 +256,8 @@ impl Store {
             .map_err(code_of)?;
         let place = self.log_place(sequence);
         let partition = &mut resident(&mut self.residents, slot).partition;
+        partition.note_transactional(header, batch);
+        self.compaction.want(header.is_control());
         // Older leaders take batches whose header leaves that open.
         partition.appended(&header.with_newest_time(batch, DECOMPRESSED_BYTES_MAX), place);
         let (next_offset, once_written) = (partition.end(), options.flush.is_some());

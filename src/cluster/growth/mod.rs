@@ -140,6 +140,7 @@ impl ShardHost {
             concerned.into_iter().filter(|&id| self.owner(id) == self.identity.shard).collect();
         self.growth.relocation.wait(here);
         self.groups.note_moved();
+        self.transactions.note_moved();
         if let LayoutChange::Forget(node) = change {
             self.forget_node(*node);
         }

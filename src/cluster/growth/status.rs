@@ -109,7 +109,24 @@ impl ShardHost {
                 named(&away)
             )
         });
-        leaving.chain(growing).chain(self.moving_words()).chain(self.waiting_words()).chain(stalled).collect()
+        leaving
+            .chain(growing)
+            .chain(self.voting_words())
+            .chain(self.moving_words())
+            .chain(self.waiting_words())
+            .chain(stalled)
+            .collect()
+    }
+
+    /// Until then the metadata depends on those who have voted so far.
+    fn voting_words(&self) -> Option<String> {
+        let voters = self.store.partition(PartitionId::METADATA)?.voters()?;
+        let wanted = self.catalog.voters().map(|voter| voter.node);
+        let coming: Vec<NodeId> =
+            wanted.filter(|node| voters.0.iter().all(|voter| voter.node != *node)).collect();
+        let vote = agreeing(coming.len(), "votes", "vote");
+        (!coming.is_empty())
+            .then(|| format!("the metadata is being copied, and then {} {vote} on it", named(&coming)))
     }
 
     fn moving_words(&self) -> Option<String> {

@@ -91,7 +91,8 @@ impl Scan {
         }
     }
 
-    /// Goes on behind places whose records compaction has taken, as the consumer has without a word. False where there are none.
+    /// Goes on behind markers, aborted records and what compaction has taken, as the consumer has without a word. False where there
+    /// are none.
     fn pass_over(&mut self) -> bool {
         let mut has_passed = false;
         for (&partition, reading) in &mut self.places {

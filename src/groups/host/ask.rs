@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
+use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
+use ringmain_wire::native::transactions::TransactionErrorCode;
+use ringmain_wire::peer::TransactionAnswer;
 
 use super::list::{GroupList, Reader};
 use super::post::GroupPost;
@@ -76,10 +79,35 @@ impl ShardHost {
         if let Request::List(ListGroups { prefix, .. }) = request {
             self.begin_list(now, Reader::Client(reply), prefix, original);
         } else {
-            let number = self.requests.insert(Waiting::Groups(GroupGather::One { reply, original }));
-            self.route_question(now, number, 0, request, effects);
+            self.ask_group_for(now, reply, request, original, effects);
         }
         Flow::Next
+    }
+
+    /// The same about one group, where the answer has its place already.
+    pub(crate) fn ask_group_for(
+        &mut self,
+        now: Now,
+        reply: Reply,
+        request: Request,
+        original: Option<Original>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let number = self.requests.insert(Waiting::Groups(GroupGather::One { reply, original }));
+        self.route_question(now, number, 0, request, effects);
+    }
+
+    /// A marker is committed in a partition of this shard that keeps groups. Who waits under `number` is told when they know of it.
+    pub(crate) fn tell_groups_of_marker(
+        &mut self,
+        now: Now,
+        number: u64,
+        partition: PartitionIndex,
+        marker: &Marker,
+        effects: &mut Effects<Mail>,
+    ) {
+        let ask = Request::EndTransaction(*marker);
+        self.ask_coordinator(now, Asker::Marker(number), Some(partition), ask, effects);
     }
 
     /// Asks about several groups for a client of this shard: what `form` says.
@@ -180,7 +208,7 @@ impl ShardHost {
         }
         let may_lack_topics = self.may_lack_topics();
         let topics = Judge::new(&self.catalog, self.login_desk.logins.demand);
-        if let Request::Commit(commit) = &ask
+        if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &ask
             && may_lack_topics
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
         {
@@ -211,6 +239,12 @@ impl ShardHost {
     pub(super) fn answer_asker(&mut self, asker: Asker, answer: Answer) {
         let (shard, request, place) = match asker {
             Asker::Shard { shard, request, place } => (shard, request, place),
+            Asker::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
+                return self.transactions.answer_number(number, TransactionAnswer::Marked);
+            }
+            Asker::Marker(number) => {
+                return self.transactions.answer_number(number, TransactionErrorCode::Loading);
+            }
             Asker::Node { peer, request, form } => {
                 return self.answer_other_node(peer, request, form.group_answer(answer));
             }

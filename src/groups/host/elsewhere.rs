@@ -49,8 +49,13 @@ impl ShardHost {
             return false;
         }
         let Some(original) = self.original(number) else { return false };
-        let changes_offsets =
-            matches!(request, Request::Commit(_) | Request::DeleteOffsets(_) | Request::Delete(_));
+        let changes_offsets = matches!(
+            request,
+            Request::Commit(_)
+                | Request::CommitInTransaction(..)
+                | Request::DeleteOffsets(_)
+                | Request::Delete(_)
+        );
         let reads_late = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
         if changes_offsets && reads_late {
             // Its client may have gone on through another node meanwhile, and this would take the group back. If not, it asks again.

@@ -59,6 +59,8 @@ enum Asker {
     Shard { shard: ShardId, request: RequestNumber, place: u32 },
     /// One of another node, for a client that expects its answer in this form.
     Node { peer: Peer, request: u64, form: native::Form },
+    /// Whoever has had a marker written, under that number.
+    Marker(u64),
 }
 
 /// The groups' side of one shard.
@@ -253,6 +255,7 @@ fn refusal(code: Reason) -> GroupError {
     match code {
         Reason::MessageTooLarge => GroupError::TooLarge,
         Reason::UnknownTopicOrPartition | Reason::NotLeader => GroupError::NotCoordinator,
+        Reason::ProducerFenced => GroupError::FencedProducer,
         _ => GroupError::Unavailable,
     }
 }
@@ -286,6 +289,7 @@ impl ShardHost {
             }),
             Change::CreateTopic { name, .. } => {
                 self.groups.has_moved = true;
+                self.transactions.note_moved();
                 Some(TopicChange::Created { topic: name.clone() })
             }
             Change::AlterAcls(_) => {

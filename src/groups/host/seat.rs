@@ -5,8 +5,9 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
 use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::producers::Newcomers;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{Found, ProduceOutcome, Read};
+use ringmain_shard::store::{Found, ProduceOutcome, Read, Terms, Until};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchHeader, Batches};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
@@ -337,7 +338,9 @@ impl ShardHost {
         while let Some(Held { append, until }) = seat.backlog.front() {
             let header = BatchHeader::parse(&append.batch).expect("a coordinator's own batch parses");
             let number = self.requests.insert(Waiting::GroupsAppend(seat.id, append.number));
-            match self.store.produce(id, &header, &append.batch, None, Some(ticket(number, 0))) {
+            let terms =
+                Terms { until: Until::Committed, newcomers: Newcomers::AtZero, enrolled: append.enrolled };
+            match self.store.produce_on(terms, id, (&header, &append.batch), None, Some(ticket(number, 0))) {
                 ProduceOutcome::Waiting => {}
                 ProduceOutcome::Duplicate(_) => unreachable!("coordinators are no idempotent producers"),
                 ProduceOutcome::Refused(Reason::OverBudget) if *until > now.mono => {

@@ -12,7 +12,12 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// A consumer that chose this partition asks from where to go on.
 fn go_on(world: &mut World, partition: u32) {
     let topics = Some(vec![(TOPIC.to_owned(), vec![PartitionIndex(partition)])]);
-    world.answer(Request::FetchOffsets(FetchOffsets { group: GROUP.into(), topics, member: None }));
+    world.answer(Request::FetchOffsets(FetchOffsets {
+        group: GROUP.into(),
+        topics,
+        member: None,
+        wants_stable: false,
+    }));
 }
 
 #[test]

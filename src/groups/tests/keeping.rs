@@ -93,8 +93,12 @@ fn each_offset_of_a_commit_has_a_result_and_all_of_it_comes_back() {
     let answer = world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None }));
     assert_eq!(answer, Answer::Commit(Ok(vec![Ok(()), Err(GroupError::MetadataTooLarge), Ok(())])));
     world.restart();
-    let all =
-        world.answer(Request::FetchOffsets(FetchOffsets { group: GROUP.into(), topics: None, member: None }));
+    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+        group: GROUP.into(),
+        topics: None,
+        member: None,
+        wants_stable: false,
+    }));
     let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
     assert_eq!(topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), ["a", "c"]);
     assert_eq!(topics[0].partitions[0].1.as_ref().unwrap().metadata, "note");
@@ -193,8 +197,12 @@ fn a_reader_keeps_its_offsets_however_old_and_loses_those_of_topics_that_it_left
         world.wait(Duration::from_secs(15 * 60));
         assert_eq!(world.answer(Request::Heartbeat(caller(&joined))), Answer::Heartbeat(Ok(())));
     }
-    let all =
-        world.answer(Request::FetchOffsets(FetchOffsets { group: GROUP.into(), topics: None, member: None }));
+    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+        group: GROUP.into(),
+        topics: None,
+        member: None,
+        wants_stable: false,
+    }));
     let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
     assert_eq!(topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), [TOPIC]);
 }
@@ -359,6 +367,7 @@ fn a_new_partition_is_read_from_its_first_record_by_who_reads_the_topic() {
         group: "elsewhere".into(),
         topics: None,
         member: None,
+        wants_stable: false,
     }));
     assert_eq!(all, Answer::FetchOffsets(Ok(Vec::new())));
 
@@ -387,6 +396,7 @@ fn a_group_whose_consumers_are_away_comes_back_to_new_partitions_and_a_tools_off
         group: "tool".into(),
         topics: None,
         member: None,
+        wants_stable: false,
     }));
     let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
     assert_eq!(topics[0].partitions.len(), 1);

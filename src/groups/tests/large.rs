@@ -40,7 +40,7 @@ fn very_many_offsets_are_looked_at_piece_by_piece_and_kept_together() {
     while world.log.is_empty() {
         world.poll();
     }
-    let fetch = FetchOffsets { group: nobody().group, topics: None, member: None };
+    let fetch = FetchOffsets { group: nobody().group, topics: None, member: None, wants_stable: false };
     let seen = world.ask(Request::FetchOffsets(fetch));
     assert_eq!((world.take(first), world.take(seen)), (None, None), "nobody sees some of them");
     while world.coordinator.has_work() {

@@ -181,7 +181,7 @@ impl World {
 
     /// The log is done with its oldest batch. Whether there was one.
     pub(super) fn write(&mut self, result: Result<(), GroupError>) -> bool {
-        let Some(Append { number, batch }) = self.writing.pop_front() else { return false };
+        let Some(Append { number, batch, .. }) = self.writing.pop_front() else { return false };
         if result.is_ok() {
             self.log.push(batch);
         }
@@ -297,7 +297,7 @@ impl World {
 
     pub(super) fn committed(&mut self, partition: u32) -> Option<i64> {
         // As tools do: who names partitions uses them.
-        let fetch = FetchOffsets { group: GROUP.to_owned(), topics: None, member: None };
+        let fetch = FetchOffsets { group: GROUP.to_owned(), topics: None, member: None, wants_stable: false };
         match self.answer(Request::FetchOffsets(fetch)) {
             Answer::FetchOffsets(Ok(topics)) => {
                 let topic = topics.into_iter().find(|topic| topic.topic == TOPIC)?;

@@ -95,7 +95,7 @@ public final class Client {
         switch (command.get("do").asText()) {
             case "log-in" -> logIn(command);
             case "produce" -> produce(command, topic, answer.putArray("offsets"));
-            case "read" -> read(command.get("topics"), command.get("count").asInt(), answer.putArray("records"));
+            case "read" -> read(command, answer.putArray("records"));
             case "join" -> members.put(member, new Member(member(command), topic));
             case "hold" -> members.get(member).hold(answer);
             case "poll" -> members.get(member).take(command.get("count").asInt(), answer.putArray("records"));
@@ -181,16 +181,17 @@ public final class Client {
         }
     }
 
-    private void read(JsonNode topics, int count, ArrayNode records) throws Exception {
-        try (KafkaConsumer<byte[], byte[]> consumer = consumer(Map.of())) {
+    private void read(JsonNode command, ArrayNode records) throws Exception {
+        String isolation = command.path("committed").asBoolean() ? "read_committed" : "read_uncommitted";
+        try (KafkaConsumer<byte[], byte[]> consumer = consumer(Map.of("isolation.level", isolation))) {
             List<TopicPartition> partitions = new ArrayList<>();
-            for (JsonNode topic : topics) {
+            for (JsonNode topic : command.get("topics")) {
                 consumer.partitionsFor(topic.asText())
                     .forEach(one -> partitions.add(new TopicPartition(one.topic(), one.partition())));
             }
             consumer.assign(partitions);
             consumer.seekToBeginning(partitions);
-            new Member(consumer).take(count, records);
+            new Member(consumer).take(command.get("count").asInt(), records);
         }
     }
 

@@ -25,6 +25,9 @@ public final class WordCount {
         settings.put("session.timeout.ms", 6000);
         // Every word gives a record, not only the last of many.
         settings.put("statestore.cache.max.bytes", 0);
+        if (arguments.length > 2) {
+            settings.put("processing.guarantee", arguments[2]);
+        }
 
         StreamsBuilder builder = new StreamsBuilder();
         KStream<String, String> lines = builder.stream("lines");
@@ -36,7 +39,12 @@ public final class WordCount {
             .to("words", Produced.with(Serdes.String(), Serdes.String()));
 
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
-        streams.setStateListener((now, before) -> System.out.println(now));
+        streams.setStateListener((now, before) -> {
+            System.out.println(now);
+            if (now == KafkaStreams.State.ERROR) {
+                Runtime.getRuntime().halt(1);
+            }
+        });
         streams.start();
         while (System.in.read() >= 0) {}
         System.exit(streams.close(Duration.ofSeconds(30)) ? 0 : 1);

@@ -101,8 +101,9 @@ class Client:
             **settings,
         )
 
-    def read(self, topics, count):
-        consumer = self.consumer(None, enable_auto_commit=False)
+    def read(self, topics, count, committed=False):
+        isolation = "read_committed" if committed else "read_uncommitted"
+        consumer = self.consumer(None, enable_auto_commit=False, isolation_level=isolation)
         consumer.assign([
             TopicPartition(topic, partition)
             for topic in topics

@@ -108,7 +108,8 @@ class Client:
             **settings,
         })
 
-    def read(self, topics, count):
+    def read(self, topics, count, committed=True):
+        """It shows committed records only, also unasked."""
         consumer = self.consumer("nobody")
         known = consumer.list_topics(timeout=10).topics
         consumer.assign([TopicPartition(topic, partition, 0) for topic in topics for partition in known[topic].partitions])

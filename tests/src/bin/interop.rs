@@ -4,9 +4,11 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use ringmain_tests::container;
+use ringmain_tests::failover::Network;
 use ringmain_tests::interop::{self, CLIENTS, Client, PROGRAM, Programs, Subject};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
@@ -25,6 +27,12 @@ struct Arguments {
     /// How often the broker is killed under producers.
     #[arg(long, default_value_t = 3)]
     kills: usize,
+    /// For how long things go wrong under transactions.
+    #[arg(long, default_value_t = 90)]
+    seconds: u64,
+    /// The network that this process was started in.
+    #[arg(long, hide = true)]
+    network: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -59,6 +67,8 @@ enum Trial {
     FullDisk,
     /// Clients of three nodes, of which one after the other is killed.
     Cluster,
+    /// Clients copy topics exactly once, while they and their three nodes are killed, and nodes stopped and cut off.
+    Transactions,
     /// Clients log in, and again while they work.
     Logins,
     /// Clients produce and consume above their quotas.
@@ -96,7 +106,9 @@ fn main() -> ExitCode {
 }
 
 /// Whether all went well.
-fn run(Arguments { trials, clients, broker, kills }: Arguments) -> Result<bool, Box<dyn Error>> {
+fn run(
+    Arguments { trials, clients, broker, kills, seconds, network }: Arguments,
+) -> Result<bool, Box<dyn Error>> {
     let trials = if trials.is_empty() { Trial::value_variants().to_vec() } else { trials };
     // HTTP needs none of them.
     let are_needed = trials.iter().any(|trial| !matches!(trial, Trial::Http));
@@ -122,6 +134,11 @@ fn run(Arguments { trials, clients, broker, kills }: Arguments) -> Result<bool, 
             Trial::Recreation => interop::recreation(&programs),
             Trial::FullDisk => interop::full_disk(&programs),
             Trial::Cluster => interop::cluster(&programs),
+            Trial::Transactions => interop::transactions(
+                &programs,
+                Duration::from_secs(seconds),
+                network.clone().map(Network::named),
+            ),
             Trial::Logins => interop::logins(&programs),
             Trial::Quotas => interop::quotas(&programs),
             Trial::Http => interop::http(&programs),

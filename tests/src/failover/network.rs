@@ -172,7 +172,7 @@ impl Network {
     }
 
     /// The node hears nobody, and nobody hears it.
-    pub(super) fn isolate(&self, node: usize) -> io::Result<()> {
+    pub(crate) fn isolate(&self, node: usize) -> io::Result<()> {
         self.cut(Place::Clients, node)?;
         for other in (0..NODES).filter(|other| *other != node) {
             self.cut(Place::Node(other), node)?;
@@ -182,7 +182,7 @@ impl Network {
     }
 
     /// All are heard again.
-    pub(super) fn heal(&self) -> io::Result<()> {
+    pub(crate) fn heal(&self) -> io::Result<()> {
         (0..NODES)
             .map(Place::Node)
             .try_for_each(|node| self.rule(node, &["flush", "chain", "inet", "cut", "heard"]))

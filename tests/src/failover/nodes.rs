@@ -149,7 +149,7 @@ impl Nodes {
     }
 
     /// Where clients connect, for all nodes.
-    pub(super) fn brokers(&self) -> String {
+    pub(crate) fn brokers(&self) -> String {
         self.addresses(0)
     }
 
@@ -259,11 +259,11 @@ impl Nodes {
         self.processes[node].as_mut().is_some_and(|process| !matches!(process.try_wait(), Ok(None)))
     }
 
-    pub(super) fn stop(&self, node: usize) -> std::io::Result<()> {
+    pub(crate) fn stop(&self, node: usize) -> std::io::Result<()> {
         self.signal(node, Signal::STOP)
     }
 
-    pub(super) fn go_on(&self, node: usize) -> std::io::Result<()> {
+    pub(crate) fn go_on(&self, node: usize) -> std::io::Result<()> {
         self.signal(node, Signal::CONT)
     }
 
@@ -306,7 +306,7 @@ impl Nodes {
     }
 
     /// Nothing in a node may panic, also where the node goes on, or was about to stop.
-    pub(super) fn look_for_panics(&self) -> Result<(), FailoverError> {
+    pub(crate) fn look_for_panics(&self) -> Result<(), FailoverError> {
         for node in self.started() {
             let log = std::fs::read(self.log(node))?;
             let log = String::from_utf8_lossy(&log);

@@ -2,14 +2,15 @@
 
 use ringmain_wire::batch::Codec;
 use ringmain_wire::native::messages::*;
+use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::{
-    Copies, Decide, DecidedOn, FindOn, FoundOn, Hello, ProduceOn, ProducedOn, ReadOn, RecordsOn, Refusal,
-    Standing, Welcome,
+    AskTransaction, Copies, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, ProduceOn, ProducedOn,
+    ReadOn, RecordsOn, Refusal, Standing, TransactionAnswered, Welcome,
 };
 
 use super::targets::{
     batch, bodies, checkpoint, client, codec, frame, group, kafka, log, metadata, names, records, segment,
-    state, superblock,
+    state, superblock, transactions,
 };
 use super::{Ending, Target, canaries};
 
@@ -54,6 +55,18 @@ pub const TARGETS: &[Target] = &[
     body::<FoundOn>("body-peer-found"),
     body::<ReadOn>("body-peer-read"),
     body::<RecordsOn>("body-peer-records"),
+    body::<InitTransactionsRequest>("body-init-transactions-request"),
+    body::<ProduceInTransactionRequest>("body-produce-in-transaction-request"),
+    body::<CommitInTransactionRequest>("body-commit-in-transaction-request"),
+    body::<EndTransactionRequest>("body-end-transaction-request"),
+    body::<AbortTransactionRequest>("body-abort-transaction-request"),
+    body::<TransactionResponse>("body-transaction-response"),
+    body::<ListTransactionsRequest>("body-list-transactions-request"),
+    body::<ListTransactionsResponse>("body-list-transactions-response"),
+    body::<AskTransaction>("body-peer-ask-transaction"),
+    body::<TransactionAnswered>("body-peer-transaction-answered"),
+    body::<EnrolledCommit>("body-peer-enrolled-commit"),
+    Target::new("marker", transactions::run_marker, transactions::marker_seeds).sealed(batch::seal),
     Target::new("kafka-requests", kafka::run, kafka::seeds),
     Target::new("client", client::run, client::seeds),
     Target::new("batch-header", batch::run_header, batch::seeds),

@@ -118,7 +118,8 @@ pub(super) fn java(packages: &Path, from: &[&Package], class: &str) -> Command {
     command
 }
 
-fn python(packages: &Path, script: &str) -> Command {
+/// A script of `tests/interop/python/`.
+pub(super) fn python(packages: &Path, script: &str) -> Command {
     let mut command = Command::new(packages.join(Package::PYTHON.name).join("bin/python"));
     command.arg(sources().join("python").join(script));
     // Not beside the sources.

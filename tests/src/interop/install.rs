@@ -60,6 +60,12 @@ impl Package {
         made_of: &["go/go.mod", "go/go.sum", "go/lines/lines.go", "go/franz-go/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/client\" ./franz-go",
     };
+    pub(super) const FRANZ_GO_COPIER: Self = Self {
+        name: "franz-go-copier",
+        has: "copier",
+        made_of: &["go/go.mod", "go/go.sum", "go/franz-go-copier/main.go"],
+        script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/copier\" ./franz-go-copier",
+    };
     /// It brings librdkafka built; linking it takes a C compiler.
     pub(super) const CONFLUENT_GO: Self = Self {
         name: "confluent-go",

@@ -96,6 +96,11 @@ impl Process {
         Err(self.problem(&format!("does not end within {limit:?}")))
     }
 
+    /// How it has ended, if it has.
+    pub(super) fn ended(&mut self) -> Option<ExitStatus> {
+        self.process.try_wait().ok().flatten()
+    }
+
     /// Ends it with SIGKILL.
     pub(super) fn kill(&mut self) {
         // Gone already, unless a run ends early; then there is nobody to tell.

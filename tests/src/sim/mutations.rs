@@ -32,6 +32,8 @@ const SOURCES: &[&str] = &[
 const CLUSTER: &str = "cluster";
 /// The same of those that only a cluster notices whose nodes and copies come and go.
 const GROWTH: &str = "growth";
+/// The same of those that only a cluster notices whose clients have transactions.
+const TRANSACTIONS: &str = "transactions";
 /// Seeds within which a mutant has to be caught, unless somebody says how many.
 const SEEDS_MAX: u64 = 10_000;
 /// The same of clusters, each of which takes as long as many single nodes.
@@ -50,7 +52,7 @@ pub struct MutantSeeds {
     pub jobs: u64,
 }
 
-/// Builds every mutant, or those of these names, and runs its seeds until one fails; `cluster` and `growth` name all of these folders.
+/// Builds every mutant, or those of these names, and runs its seeds until one fails; the name of a folder stands for all in it.
 /// Prints which seed that was, and in the end which mutants no seed has found; says whether all were caught.
 #[must_use]
 pub fn run_all(names: &[String], seeds: MutantSeeds) -> bool {
@@ -91,7 +93,7 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
 /// The patches with these names, or all of them; an error for a name that none has.
 fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, String> {
     let is_called = |patch: &Path, name: &str| {
-        name_of(patch) == name || [CLUSTER, GROWTH].contains(&name) && is_in(patch, name)
+        name_of(patch) == name || [CLUSTER, GROWTH, TRANSACTIONS].contains(&name) && is_in(patch, name)
     };
     if let Some(name) = names.iter().find(|name| !patches.iter().any(|patch| is_called(patch, name))) {
         return Err(format!("there is no {name}.patch in tests/sim/mutations"));
@@ -102,7 +104,7 @@ fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, S
 
 /// Whether only a cluster notices a mutation.
 fn is_of_cluster(patch: &Path) -> bool {
-    is_in(patch, CLUSTER) || is_in(patch, GROWTH)
+    is_in(patch, CLUSTER) || is_in(patch, GROWTH) || is_in(patch, TRANSACTIONS)
 }
 
 fn is_in(patch: &Path, folder: &str) -> bool {
@@ -119,6 +121,7 @@ fn patches(workspace: &Path) -> io::Result<Vec<PathBuf>> {
     let mut patches = patches_in(&folder)?;
     patches.extend(patches_in(&folder.join(CLUSTER))?);
     patches.extend(patches_in(&folder.join(GROWTH))?);
+    patches.extend(patches_in(&folder.join(TRANSACTIONS))?);
     Ok(patches)
 }
 
@@ -156,6 +159,7 @@ fn words(
         vec!["--seeds".to_owned(), count.to_string(), "--from".to_owned(), from.to_string()]
     };
     words.extend((scenario.is_none() && is_in(patch, GROWTH)).then(|| "--growth".to_owned()));
+    words.extend(is_in(patch, TRANSACTIONS).then(|| "--transactions".to_owned()));
     words.extend(["--jobs".to_owned(), jobs.to_string()]);
     words
 }
@@ -201,7 +205,8 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     }
     let words_of = |scenario| words(patch, seeds, scenario);
     let outcome = simulate(copy, &words_of(None))?;
-    if !is_of_cluster(patch) || !matches!(outcome, Outcome::Missed { .. }) {
+    // Neither those unit tests nor the scenarios have transactions.
+    if !is_of_cluster(patch) || is_in(patch, TRANSACTIONS) || !matches!(outcome, Outcome::Missed { .. }) {
         return Ok(outcome);
     }
     let [package, names] = tests_about(&fs::read_to_string(patch)?);

@@ -13,6 +13,7 @@ mod members;
 mod openapi;
 mod peers;
 mod tls;
+mod transactions;
 mod web;
 
 #[expect(dead_code, reason = "the test below calls what its main calls")]

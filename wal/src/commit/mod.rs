@@ -25,7 +25,7 @@ pub use write::{GroupWrite, PlacedEntry, SyncLog};
 
 use crate::block::BLOCK_BYTES;
 use crate::group::{EntryHead, EntryKind, FileTag, GroupHeader, LogId, Sequence, note};
-use crate::state::{Voters, is_compacted_state};
+use crate::state::{Voters, entry_kind_of};
 use entry::bare_head;
 use files::LogFiles;
 use gather::{Gather, GatheredGroup};
@@ -234,8 +234,7 @@ impl GroupCommit {
         state: &[u8],
     ) -> Result<Sequence, Refused> {
         assert!(!state.is_empty(), "a state has bytes");
-        let kind = if is_compacted_state(state) { EntryKind::CompactedState } else { EntryKind::State };
-        self.append(bare_head(kind, partition, LeaderEpoch(0), settled_end), state)
+        self.append(bare_head(entry_kind_of(state), partition, LeaderEpoch(0), settled_end), state)
     }
 
     /// Takes an encoded [`PartitionState`](crate::state::PartitionState) that replaces all that the log says of the partition, and

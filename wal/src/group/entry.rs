@@ -40,6 +40,8 @@ pub enum EntryKind {
     Restart = 11,
     /// As [`State`](Self::State), of a partition that was compacted: a version that knows nothing of that must not open it.
     CompactedState = 12,
+    /// The same of a partition that has had transactions, compacted or not.
+    TransactionalState = 13,
 }
 
 impl EntryKind {
@@ -47,8 +49,14 @@ impl EntryKind {
     #[inline]
     #[must_use]
     pub const fn has_bytes(self) -> bool {
-        self.is_batch()
-            || matches!(self, Self::State | Self::CompactedState | Self::EpochStart | Self::Restart)
+        self.is_batch() || self.is_state() || matches!(self, Self::EpochStart | Self::Restart)
+    }
+
+    /// Whether it is a [`State`](Self::State), of whichever format.
+    #[inline]
+    #[must_use]
+    pub const fn is_state(self) -> bool {
+        matches!(self, Self::State | Self::CompactedState | Self::TransactionalState)
     }
 
     /// Whether the bytes are a record batch.
@@ -72,6 +80,7 @@ impl EntryKind {
             10 => Some(Self::Cut),
             11 => Some(Self::Restart),
             12 => Some(Self::CompactedState),
+            13 => Some(Self::TransactionalState),
             _ => None,
         }
     }

@@ -4,9 +4,10 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Produce
 
 use super::replication::{self, ReplicationState};
 use super::{
-    FORMAT_VERSION, FORMAT_VERSION_COMPACTED, FORMAT_VERSION_REPLICATED, PartitionState, ProducerSnapshot,
-    RememberedBatch, SegmentExtent, StateDamage,
+    FORMAT_VERSION, FORMAT_VERSION_COMPACTED, FORMAT_VERSION_REPLICATED, FORMAT_VERSION_TRANSACTIONAL,
+    PartitionState, ProducerSnapshot, RememberedBatch, SegmentExtent, StateDamage, TransactionsState,
 };
+use crate::group::EntryKind;
 use crate::layout::{Reader, put_count};
 
 const SEGMENT_BYTES: usize = 40;
@@ -24,6 +25,10 @@ const FLAG_FORGETFUL: u32 = 4;
 
 pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     let mut out = Vec::new();
+    if let Some(transactions) = &state.transactions {
+        out.extend_from_slice(&FORMAT_VERSION_TRANSACTIONAL.to_le_bytes());
+        transactions.encode(&mut out);
+    }
     let (is_compacted, is_replicated) = (state.is_compacted(), state.replication.is_some());
     let version = match (is_compacted, is_replicated) {
         (true, _) => FORMAT_VERSION_COMPACTED,
@@ -78,14 +83,27 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     out
 }
 
-/// Whether these bytes are a state in the format of compacted partitions.
-pub(crate) fn is_compacted_state(state: &[u8]) -> bool {
-    state.starts_with(&FORMAT_VERSION_COMPACTED.to_le_bytes())
+/// The kind of entry for these bytes: one that versions refuse which could not read them.
+pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
+    match Reader::new(state).u32() {
+        Some(FORMAT_VERSION_TRANSACTIONAL) => EntryKind::TransactionalState,
+        Some(FORMAT_VERSION_COMPACTED) => EntryKind::CompactedState,
+        _ => EntryKind::State,
+    }
 }
 
 /// The state as its fields say; whether they fit each other is not looked at.
 pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
-    let mut reader = Reader::new(bytes);
+    let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_TRANSACTIONAL.to_le_bytes()) else {
+        return decode_rest(Reader::new(bytes));
+    };
+    let mut reader = Reader::new(rest);
+    let transactions = TransactionsState::decode(&mut reader).ok_or(StateDamage::Bounds)?;
+    Ok(PartitionState { transactions: Some(transactions), ..decode_rest(reader)? })
+}
+
+/// All but its transactions.
+fn decode_rest(mut reader: Reader<'_>) -> Result<PartitionState, StateDamage> {
     let version = match reader.u32() {
         Some(known @ (FORMAT_VERSION | FORMAT_VERSION_REPLICATED | FORMAT_VERSION_COMPACTED)) => known,
         Some(found) => return Err(StateDamage::FormatVersion { found }),
@@ -128,6 +146,7 @@ fn decode_fields(reader: &mut Reader<'_>, is_compacted: bool) -> Option<Partitio
         is_read_only: false,
         compacted_upto: if is_compacted { reader.offset()? } else { Offset::ZERO },
         replication: None,
+        transactions: None,
     })
 }
 

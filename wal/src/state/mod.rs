@@ -22,10 +22,19 @@
 //! With the flag 4 the last 8 bytes say up to where deletions may be gone from a copy: also from one that was never compacted and
 //! was filled from one that was.
 //!
+//! Format 4 is that of partitions that have had transactions. Behind its version stand these lists, then a whole state of format 1 to 3:
+//!
+//! | list | bytes |
+//! |---|---|
+//! | open transactions: producer, epoch, first offset | 4 + 18 each |
+//! | last markers: producer, epoch, offset, epoch and offset of the coordinator | 4 + 30 each |
+//! | aborted transactions: producer, first offset, offset of the marker | 4 + 24 each |
+//!
 //! There is no CRC: the log entry has one.
 
 mod codec;
 mod replication;
+mod transactions;
 
 use core::fmt;
 
@@ -33,15 +42,18 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Produce
 
 use crate::names::SegmentName;
 
-pub(crate) use codec::is_compacted_state;
+pub(crate) use codec::entry_kind_of;
 pub use replication::{ReplicaId, ReplicationState, Vote, Voters};
+pub use transactions::{AbortedTransaction, LastMarker, OpenTransaction, TransactionsState};
 
 /// The format of states of partitions that are on one node only.
 pub const FORMAT_VERSION: u32 = 1;
 /// The format of states of replicated partitions.
 pub const FORMAT_VERSION_REPLICATED: u32 = 2;
-/// The format of states of partitions that were compacted, the newest that this version reads.
+/// The format of states of partitions that were compacted.
 pub const FORMAT_VERSION_COMPACTED: u32 = 3;
+/// The format of states of partitions that have had transactions, the newest that this version reads.
+pub const FORMAT_VERSION_TRANSACTIONAL: u32 = 4;
 
 /// Batches remembered a producer: as many as a producer may have in flight (KIP-98).
 pub const REMEMBERED_BATCHES_MAX: usize = 5;
@@ -68,6 +80,8 @@ pub struct PartitionState {
     pub compacted_upto: Offset,
     /// What only a replicated partition has.
     pub replication: Option<ReplicationState>,
+    /// What only one has that has had transactions.
+    pub transactions: Option<TransactionsState>,
 }
 
 /// A segment file as far as it is settled.
@@ -165,6 +179,7 @@ impl PartitionState {
             is_read_only: _,
             compacted_upto,
             replication,
+            transactions,
         } = self;
         let epochs_upto = if replication.is_some() { end } else { settled_end };
         Offset::ZERO <= *log_start
@@ -179,6 +194,7 @@ impl PartitionState {
             && producers.is_sorted_by(|a, b| a.producer < b.producer)
             && producers.iter().all(ProducerSnapshot::is_in_order)
             && replication.as_ref().is_none_or(|replication| replication.is_in_order(*end))
+            && transactions.as_ref().is_none_or(|transactions| transactions.is_in_order(*settled_end))
     }
 }
 
@@ -212,7 +228,7 @@ impl fmt::Display for StateDamage {
                 write!(
                     out,
                     "the partition's state has format version {found}, this version reads up to \
-                     {FORMAT_VERSION_COMPACTED}"
+                     {FORMAT_VERSION_TRANSACTIONAL}"
                 )
             }
             Self::Bounds => out.write_str("the partition's state is not as long as its lists say"),

@@ -30,6 +30,7 @@ fn sample() -> PartitionState {
         is_read_only: true,
         compacted_upto: Offset::ZERO,
         replication: None,
+        transactions: None,
     }
 }
 
@@ -46,6 +47,29 @@ fn replicated() -> PartitionState {
     let mut state = PartitionState { replication: Some(replication), ..sample() };
     state.epochs.push((LeaderEpoch(4), Offset(600)));
     state
+}
+
+#[test]
+fn transactions_stand_in_front_of_a_state_that_older_versions_refuse() {
+    let (producer, epoch) = (ProducerId(4), ProducerEpoch(2));
+    let decided = ringmain_wire::batch::CoordinatorPosition { epoch: LeaderEpoch(3), offset: Offset(77) };
+    let transactions = TransactionsState {
+        open: vec![OpenTransaction { producer, epoch, first: Offset(400) }],
+        markers: vec![LastMarker { producer, epoch, offset: Offset(90), decided }],
+        aborted: vec![AbortedTransaction { producer, first: Offset(5), marker: Offset(90) }],
+    };
+    for bare in [sample(), replicated()] {
+        let state = PartitionState { transactions: Some(transactions.clone()), ..bare.clone() };
+        let encoded = state.encode();
+        assert_eq!(
+            encoded.len(),
+            16 + TransactionsState::BYTES_EACH.iter().sum::<usize>() + bare.encode().len()
+        );
+        assert!(encoded.ends_with(&bare.encode()));
+        assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::TransactionalState);
+        assert_eq!(PartitionState::decode(&encoded), Ok(state));
+        assert!((0..encoded.len()).all(|length| PartitionState::decode(&encoded[..length]).is_err()));
+    }
 }
 
 #[test]
@@ -122,7 +146,7 @@ fn other_versions_flags_and_lengths_are_refused() {
         changed[place] = value;
         PartitionState::decode(&changed)
     };
-    assert_eq!(with(0, 4), Err(StateDamage::FormatVersion { found: 4 }));
+    assert_eq!(with(0, 5), Err(StateDamage::FormatVersion { found: 5 }));
     assert_eq!(with(0, 2), Err(StateDamage::Bounds), "what only a replicated partition has is missing");
     assert_eq!(with(4, 2), Err(StateDamage::Bounds));
     for count in [32, 116, 144, 158] {
@@ -210,6 +234,7 @@ fn states() -> impl Strategy<Value = PartitionState> {
                 is_read_only,
                 compacted_upto: Offset(if is_compacted { offset } else { 0 }),
                 replication: None,
+                transactions: None,
             }
         },
     )

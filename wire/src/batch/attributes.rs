@@ -22,6 +22,11 @@ const CONTROL: u16 = 1 << 5;
 const DELETE_HORIZON: u16 = 1 << 6;
 
 impl Attributes {
+    /// Those of a batch that belongs to a transaction,
+    pub(super) const OF_TRANSACTION: Self = Self(TRANSACTIONAL);
+    /// and of one that ends it.
+    pub(super) const OF_MARKER: Self = Self(TRANSACTIONAL | CONTROL);
+
     /// A plain batch of `codec` with timestamps from its producer.
     pub const fn with_codec(codec: Codec) -> Self {
         Self(codec.bits() as u16)

@@ -27,6 +27,8 @@ pub struct BatchBuilder {
     producer: ProducerId,
     producer_epoch: ProducerEpoch,
     base_sequence: ProducerSequence,
+    /// Its attributes, but for the codec.
+    flags: Attributes,
 }
 
 impl BatchBuilder {
@@ -56,6 +58,7 @@ impl BatchBuilder {
             producer: NO_PRODUCER_ID,
             producer_epoch: NO_PRODUCER_EPOCH,
             base_sequence: NO_PRODUCER_SEQUENCE,
+            flags: Attributes(0),
         }
     }
 
@@ -84,6 +87,15 @@ impl BatchBuilder {
         self.producer = producer;
         self.producer_epoch = producer_epoch;
         self.base_sequence = base_sequence;
+    }
+
+    /// The batch belongs to the open transaction of its [producer](Self::set_producer).
+    pub const fn set_transactional(&mut self) {
+        self.flags = Attributes::OF_TRANSACTION;
+    }
+
+    pub(super) const fn set_flags(&mut self, flags: Attributes) {
+        self.flags = flags;
     }
 
     /// Appends a record; headers keep their order and may repeat a key.
@@ -174,12 +186,13 @@ impl BatchBuilder {
         }
         // Also before compression: no length field within has then left its range.
         encodable(self.batch.len())?;
+        let codec = if compressed.is_some() { self.codec } else { Codec::None };
         let mut header = BatchHeader {
             base_offset: Offset::ZERO,
             length: 0,
             leader_epoch: NO_LEADER_EPOCH,
             crc: 0,
-            attributes: Attributes::with_codec(if compressed.is_some() { self.codec } else { Codec::None }),
+            attributes: Attributes(Attributes::with_codec(codec).0 | self.flags.0),
             last_offset_delta: self.records as i32 - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,

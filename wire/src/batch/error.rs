@@ -205,7 +205,7 @@ impl fmt::Display for BatchError {
                 write!(out, "produced batch of {records} records with last offset delta {last_offset_delta}")
             }
             Self::Control => out.write_str("control batch from a producer"),
-            Self::Transactional => out.write_str("transactional batch: transactions are not in this version"),
+            Self::Transactional => out.write_str("transactional batch without a producer id"),
             Self::LogAppendTime => out.write_str("append time in a batch from a producer"),
             Self::ProducerState { producer, producer_epoch, base_sequence } => write!(
                 out,

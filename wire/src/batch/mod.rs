@@ -28,6 +28,7 @@ mod checksum;
 mod codec;
 mod error;
 mod header;
+mod marker;
 mod newest;
 mod record_check;
 mod records;
@@ -44,6 +45,7 @@ pub use error::BatchError;
 pub use header::{
     BatchHeader, HEADER_BYTES, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_PRODUCER_SEQUENCE,
 };
+pub use marker::{CoordinatorPosition, Marker};
 pub use record_check::{RecordCheck, RecordFacts};
 pub use records::{Headers, Record, RecordReader, Records};
 pub use retain::{blank, emptied, retain};

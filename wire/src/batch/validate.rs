@@ -65,7 +65,7 @@ fn check_producer_rules(header: &BatchHeader) -> Result<(), BatchError> {
     if header.is_control() {
         return Err(BatchError::Control);
     }
-    if header.is_transactional() {
+    if header.is_transactional() && !header.is_idempotent() {
         return Err(BatchError::Transactional);
     }
     if header.timestamp_type() == TimestampType::LogAppendTime {

@@ -140,6 +140,18 @@ pub enum Api {
     Decommission = 42,
     /// Goes on without disks that are lost, or tells what that would cost.
     Recover = 43,
+    /// Takes a transactional id over.
+    InitTransactions = 44,
+    /// Appends a batch to a transaction.
+    ProduceInTransaction = 45,
+    /// Commits offsets of a group with a transaction.
+    CommitInTransaction = 46,
+    /// Commits or aborts a transaction.
+    EndTransaction = 47,
+    /// Aborts the transaction of somebody else.
+    AbortTransaction = 48,
+    /// Tells of transactional ids.
+    ListTransactions = 49,
 }
 
 impl Api {
@@ -189,6 +201,12 @@ impl Api {
         Self::Reassign,
         Self::Decommission,
         Self::Recover,
+        Self::InitTransactions,
+        Self::ProduceInTransaction,
+        Self::CommitInTransaction,
+        Self::EndTransaction,
+        Self::AbortTransaction,
+        Self::ListTransactions,
     ];
 
     /// The wire form.
@@ -248,6 +266,12 @@ impl Api {
             Self::Reassign => "reassign",
             Self::Decommission => "decommission",
             Self::Recover => "recover",
+            Self::InitTransactions => "init_transactions",
+            Self::ProduceInTransaction => "produce_in_transaction",
+            Self::CommitInTransaction => "commit_in_transaction",
+            Self::EndTransaction => "end_transaction",
+            Self::AbortTransaction => "abort_transaction",
+            Self::ListTransactions => "list_transactions",
         }
     }
 }

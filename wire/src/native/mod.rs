@@ -15,5 +15,6 @@ pub mod leaders;
 pub mod messages;
 pub mod permissions;
 pub mod quotas;
+pub mod transactions;
 pub mod users;
 pub mod vouching;

@@ -32,6 +32,7 @@ mod growth;
 mod inquiry;
 mod progress;
 mod requests;
+mod transactions;
 
 use core::fmt;
 
@@ -48,11 +49,15 @@ pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
     ListChange, Outcome, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
 };
+pub use self::transactions::{
+    AskTransaction, EnrolledCommit, TransactionAnswer, TransactionAnswered, TransactionQuestion,
+    TransactionWish,
+};
 use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 8;
+pub const VERSION: u16 = 9;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -72,6 +77,8 @@ pub const USERS_VERSION: u16 = 6;
 pub const QUOTAS_VERSION: u16 = 7;
 /// The first in which nodes join and leave, and partitions move.
 pub const LAYOUT_VERSION: u16 = 8;
+/// The first that has transactions.
+pub const TRANSACTIONS_VERSION: u16 = 9;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -173,6 +180,10 @@ pub enum Kind {
     GiveWay = KINDS_FROM + 37,
     /// People accept that disks are lost for good; its body is `()`.
     AcceptLoss = KINDS_FROM + 38,
+    /// Something about a transaction, for the leader of a partition: [`AskTransaction`].
+    AskTransaction = KINDS_FROM + 39,
+    /// Answers that: [`TransactionAnswered`].
+    TransactionAnswered = KINDS_FROM + 40,
 }
 
 impl Kind {
@@ -217,6 +228,8 @@ impl Kind {
         Self::Moves,
         Self::GiveWay,
         Self::AcceptLoss,
+        Self::AskTransaction,
+        Self::TransactionAnswered,
     ];
 
     /// The wire form.
@@ -244,6 +257,7 @@ impl Kind {
                 | Self::Records
                 | Self::Replicas
                 | Self::GroupAnswered
+                | Self::TransactionAnswered
         )
     }
 
@@ -262,6 +276,7 @@ impl Kind {
             | Self::Moves
             | Self::GiveWay
             | Self::AcceptLoss => LAYOUT_VERSION,
+            Self::AskTransaction | Self::TransactionAnswered => TRANSACTIONS_VERSION,
             _ => 1,
         }
     }

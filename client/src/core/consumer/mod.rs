@@ -4,6 +4,7 @@ mod config;
 mod due;
 mod record;
 
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use self::due::Due;
 use self::record::{next_offset, read_batch};
 use super::Topic;
 use super::backoff::Jitter;
+use super::group::Partition;
 use super::routes::NodeShard;
 use crate::error::{ClientError, Fault};
 
@@ -43,6 +45,8 @@ pub(crate) struct Consumer {
     opened: Option<Opened>,
     /// Partitions that are fetched no further.
     failures: BTreeMap<PartitionId, ClientError>,
+    /// The last offsets without records that were passed in each partition.
+    skipped: BTreeMap<PartitionId, (Arc<str>, Range<Offset>)>,
     /// Bytes fetched and not taken, by the shard they came from.
     fetched_bytes: BTreeMap<NodeShard, usize>,
     /// Shards whose next fetch waits until no more than that is held.
@@ -105,6 +109,7 @@ impl Consumer {
             fetched: VecDeque::new(),
             opened: None,
             failures: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             fetched_bytes: BTreeMap::new(),
             awaiting_room: BTreeMap::new(),
             generation_next: 0,
@@ -154,6 +159,7 @@ impl Consumer {
     /// Reads a partition no further; what was fetched of it is dropped.
     pub(crate) fn unassign(&mut self, partition: PartitionId) {
         self.assignments.remove(&partition);
+        self.skipped.remove(&partition);
         self.failures.remove(&partition);
         self.due.remove(partition);
         self.drop_outdated();
@@ -365,6 +371,11 @@ impl Consumer {
         Some(Ok(record))
     }
 
+    /// Offsets without records that were passed in some partition.
+    pub(crate) fn poll_skipped(&mut self) -> Option<(Partition, Range<Offset>)> {
+        self.skipped.pop_first().map(|(partition, (topic, offsets))| ((topic, partition.index), offsets))
+    }
+
     /// Whether what was taken since the last call made room for a fetch that waits for it.
     pub(crate) fn take_room(&mut self) -> bool {
         let waiting = self.awaiting_room.len();
@@ -407,7 +418,13 @@ impl Consumer {
             }
             match read {
                 // A batch of markers or of records below the wanted offset gives none.
-                Ok((next, records)) if records.is_empty() => self.move_position(partition, next.max(wanted)),
+                Ok((next, records)) if records.is_empty() => {
+                    let next = next.max(wanted);
+                    let before = self.skipped.get(&partition).filter(|(_, before)| before.end == wanted);
+                    let from = before.map_or(wanted, |(_, before)| before.start);
+                    self.skipped.insert(partition, (Arc::clone(&assignment.topic), from..next));
+                    self.move_position(partition, next);
+                }
                 Ok((next, records)) => {
                     let records = records.into();
                     self.opened = Some(Opened { partition, generation, records, next, high_watermark });

@@ -1,4 +1,4 @@
-//! Questions about groups on their way: asked again when a connection is lost, given up when their time is over.
+//! Questions about groups and transactions on their way: asked again when a connection is lost, given up when their time is over.
 
 use core::fmt;
 use core::time::Duration;
@@ -35,6 +35,24 @@ impl<T: Body + fmt::Debug + Send> Question for Asked<T> {
 
     fn send(&self, connection: &mut Connection, deadline: Duration, purpose: Purpose) {
         connection.send(self.api, &self.body, Vec::new(), deadline, purpose);
+    }
+}
+
+/// A question behind whose body a batch may follow.
+#[derive(Debug)]
+pub(crate) struct Loaded<T> {
+    pub(crate) api: Api,
+    pub(crate) body: T,
+    pub(crate) payload: Option<Bytes>,
+}
+
+impl<T: Body + fmt::Debug + Send> Question for Loaded<T> {
+    fn api(&self) -> Api {
+        self.api
+    }
+
+    fn send(&self, connection: &mut Connection, deadline: Duration, purpose: Purpose) {
+        connection.send(self.api, &self.body, self.payload.iter().cloned().collect(), deadline, purpose);
     }
 }
 
@@ -94,11 +112,11 @@ impl GroupRequests {
     }
 
     /// The connection was lost before the answer. What was asked may have been done: all of it may be asked twice, but for
-    /// deleting, which says then that nothing is there.
+    /// deleting, which says then that nothing is there, and for the end of a transaction, whose producer has to know of it.
     pub(in crate::core) fn handle_lost(&mut self, id: RequestId) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let api = pending.question.api();
-        if api == Api::DeleteGroup {
+        if matches!(api, Api::DeleteGroup | Api::EndTransaction) {
             self.handle_answer(id, Err(ClientError::ConnectionLost { request: api.name() }));
         } else {
             pending.is_sent = false;

@@ -9,13 +9,15 @@ mod member;
 mod places;
 
 use core::time::Duration;
+use std::ops::Range;
 
 use bytes::Bytes;
+use ringmain_wire::ids::Offset;
 
 use super::{ClientCore, ConsumerKey, RequestId};
 use crate::error::ClientError;
 
-pub(crate) use self::asking::{Asked, GroupRequests, Question};
+pub(crate) use self::asking::{Asked, GroupRequests, Loaded, Question};
 pub(crate) use self::member::{Counted, Member, Task, Terms};
 pub(crate) use self::places::{Begun, Partition};
 
@@ -31,6 +33,11 @@ impl ClientCore {
         let id = self.requests.next_id();
         self.groups.ask(id, member, question, now.saturating_add(timeout));
         id
+    }
+
+    /// Offsets without records that a consumer has passed since the last call, such as markers and aborted transactions.
+    pub(crate) fn poll_skipped(&mut self, consumer: ConsumerKey) -> Option<(Partition, Range<Offset>)> {
+        self.consumers.get_mut(&consumer)?.poll_skipped()
     }
 
     /// A seed for something that must differ between the clients of a broker.

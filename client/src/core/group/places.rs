@@ -1,6 +1,7 @@
 //! How far a member is in the partitions that it has: what it gave out, what of that is done, and what the group knows.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs};
@@ -25,6 +26,8 @@ struct Place {
     given: Offset,
     done: Offset,
     committed: Option<Offset>,
+    /// What was given out before this has had its offset in a transaction.
+    enrolled: Offset,
     /// It is one of [`Places::given`].
     is_given: bool,
     /// Its topic is there no more.
@@ -44,6 +47,8 @@ pub(super) struct Places {
     places: BTreeMap<Partition, Place>,
     /// Those where more may be given out than is done: few, where a record is done before the next one is given out.
     given: Vec<Partition>,
+    /// Partitions went back of which records were given out whose offsets were in no transaction.
+    has_dropped: bool,
 }
 
 impl Places {
@@ -59,7 +64,15 @@ impl Places {
         let is_given = before.is_some_and(|place| place.is_given);
         self.places.insert(
             partition,
-            Place { begun, given: offset, done: offset, committed, is_given, is_gone: false },
+            Place {
+                begun,
+                given: offset,
+                done: offset,
+                committed,
+                enrolled: offset,
+                is_given,
+                is_gone: false,
+            },
         );
     }
 
@@ -69,6 +82,36 @@ impl Places {
             place.given = next;
             self.note_given(partition);
         }
+    }
+
+    /// There are no records at these offsets. Where all before them `is_done` by itself, so are they.
+    pub(super) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>, is_done: bool) {
+        let Some(place) = self.places.get_mut(partition).filter(|place| place.given == offsets.start) else {
+            return;
+        };
+        place.given = offsets.end;
+        if place.enrolled == offsets.start {
+            place.enrolled = offsets.end;
+        }
+        if is_done && place.done == offsets.start {
+            place.done = offsets.end;
+        }
+        self.note_given(partition);
+    }
+
+    /// The offsets behind all that was given out, for a transaction; `None`, once, where others read some of that again.
+    pub(super) fn enrol(&mut self) -> Option<Vec<GroupOffset>> {
+        if core::mem::take(&mut self.has_dropped) {
+            return None;
+        }
+        let mut offsets = Vec::new();
+        for (partition, place) in self.places.iter_mut().filter(|(_, place)| !place.is_gone) {
+            // Else `done` would be committed when the partition goes back, and undo what transactions have committed.
+            place.committed = Some(place.done);
+            place.enrolled = place.given;
+            offsets.push(offset_of(partition, place.given));
+        }
+        Some(offsets)
     }
 
     /// All that was given out is done.
@@ -108,15 +151,7 @@ impl Places {
     /// What the group does not know yet.
     pub(super) fn uncommitted(&self) -> Vec<GroupOffset> {
         let behind = self.places.iter().filter(|(_, place)| place.lacks(place.done));
-        let offset = |((topic, partition), place): (&Partition, &Place)| GroupOffset {
-            topic: topic.to_string(),
-            partition: *partition,
-            offset: place.done,
-            leader_epoch: LeaderEpoch(-1),
-            metadata: String::new(),
-            committed_at: TimestampMs(-1),
-        };
-        behind.map(offset).collect()
+        behind.map(|(partition, place)| offset_of(partition, place.done)).collect()
     }
 
     /// The group knows that now; or never will, because the partition is gone.
@@ -144,14 +179,43 @@ impl Places {
     }
 
     pub(super) fn clear(&mut self) {
+        self.has_dropped |= self.places.values().any(|place| place.given != place.enrolled);
         self.places.clear();
         self.given.clear();
+    }
+}
+
+fn offset_of((topic, partition): &Partition, offset: Offset) -> GroupOffset {
+    GroupOffset {
+        topic: topic.to_string(),
+        partition: *partition,
+        offset,
+        leader_epoch: LeaderEpoch(-1),
+        metadata: String::new(),
+        committed_at: TimestampMs(-1),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_transaction_is_refused_offsets_when_records_went_back_without_theirs() {
+        let (mut places, orders) = (Places::default(), (Arc::from("orders"), PartitionIndex(0)));
+        let begun = Begun { partition: orders.clone(), offset: Offset(0), committed: None };
+        places.begin(begun.clone());
+        places.give(&orders, Offset(2));
+        assert_eq!(places.enrol(), Some(vec![offset_of(&orders, Offset(2))]));
+        assert!(!places.is_behind(), "where it began is not committed over that");
+        places.skip(&orders, Offset(2)..Offset(3), false);
+        places.clear();
+        assert_eq!(places.enrol(), Some(Vec::new()), "a marker is no record");
+        places.begin(begun);
+        places.give(&orders, Offset(1));
+        places.clear();
+        assert_eq!(places.enrol(), None);
+    }
 
     #[test]
     fn all_that_was_given_out_is_done_at_once_and_nothing_else_is_looked_at() {

@@ -3,6 +3,7 @@
 mod answers;
 mod buffers;
 mod config;
+pub(crate) mod outbox;
 mod queue;
 mod record;
 

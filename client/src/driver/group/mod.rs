@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
-use ringmain_wire::native::groups::GroupErrorCode;
+use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupErrorCode};
 use tokio::sync::{Notify, oneshot};
 
 use self::attending::Attending;
@@ -232,6 +232,13 @@ impl GroupConsumer {
         over.await
     }
 
+    /// What a transaction commits for all that was given out so far.
+    pub(super) fn offsets_for_transaction(&self) -> Result<CommitOffsetsRequest, ClientError> {
+        let mut state = self.client.shared().lock();
+        let attendance = state.members.get_mut(&self.consumer.key()).ok_or(ClientError::Closed)?;
+        attendance.member.offsets_for_transaction()
+    }
+
     /// The program asks for more. What is left of a batch that it has begun is still its own, unless the group has gone on.
     fn come_back(&mut self) {
         let shared = self.client.shared();
@@ -276,6 +283,9 @@ impl GroupConsumer {
         }
         while member.is_reading() {
             let fetched = core.poll_fetched(key);
+            while let Some((partition, offsets)) = core.poll_skipped(key) {
+                member.skip(&partition, offsets);
+            }
             if core.take_room(key) {
                 shared.work.notify_one();
             }

@@ -175,7 +175,7 @@ impl Client {
     }
 
     /// The same whatever is asked and answered, so that it is compiled once.
-    async fn wait_for_answer(
+    pub(in crate::driver) async fn wait_for_answer(
         &self,
         member: Option<ConsumerKey>,
         question: Box<dyn Question>,

@@ -288,10 +288,10 @@ impl Store {
             return Ok(());
         }
         let Some(&slot) = self.slots.get(&id) else { return Ok(()) };
-        let clock = self.clock(now);
+        let (clock, aborted_kept) = (self.clock(now), self.aborted_kept());
         let config = &self.config.settle;
         let here = resident(&mut self.residents, slot);
-        let is_aged = here.is_aged(clock);
+        let is_aged = here.is_aged(clock, aborted_kept);
         if !is_aged && self.settling.window.as_ref().is_some_and(|window| window.is_partial) {
             // Another window has settled them meanwhile.
             return Ok(());

@@ -245,7 +245,7 @@ impl Cluster {
         let batch = builder.finish().unwrap();
         let header = BatchHeader::parse(&batch).unwrap();
         let member = &mut self.members[node];
-        let terms = Terms { until, newcomers: Newcomers::AtZero };
+        let terms = Terms { until, newcomers: Newcomers::AtZero, enrolled: None };
         let outcome = member.store.produce_on(terms, ID, (&header, &batch), None, Some(Ticket(ticket)));
         if outcome == ProduceOutcome::Waiting {
             self.sent.insert(ticket, None);

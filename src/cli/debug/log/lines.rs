@@ -137,6 +137,7 @@ const fn kind_name(kind: EntryKind) -> &'static str {
         EntryKind::PartitionDrop => "partition_drop",
         EntryKind::State => "state",
         EntryKind::CompactedState => "compacted_state",
+        EntryKind::TransactionalState => "transactional_state",
         EntryKind::Carried => "carried",
         EntryKind::Floor => "floor",
         EntryKind::EpochStart => "epoch_start",

@@ -36,6 +36,8 @@ use crate::plural::counted;
 
 /// How long the broker holds a fetch that finds nothing.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Between two looks at whether a partition has come to its end without a record.
+const PASSED_OVER_WITHIN: Duration = Duration::from_millis(10);
 
 /// Prints records until the end that was asked for, or an interrupt.
 pub(in crate::cli) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Failure> {
@@ -206,12 +208,18 @@ impl Reading {
                 progress.show(&format!("{}: {records}{}", topic.name, bar(*printed, *total)));
             }
             match self.next(printer).await? {
-                Fetched::Records { records, .. } => {
+                None => {
+                    for partition in self.passed_over().collect::<Vec<_>>() {
+                        self.open.remove(&partition);
+                        self.consumer.unassign(&self.topic.name, partition);
+                    }
+                }
+                Some(Fetched::Records { records, .. }) => {
                     for record in &records {
                         self.print(record, printer)?;
                     }
                 }
-                Fetched::Failed { partition, error, .. } => {
+                Some(Fetched::Failed { partition, error, .. }) => {
                     return Err(self.explain(partition, error).await);
                 }
             }
@@ -233,19 +241,38 @@ impl Reading {
         error.into()
     }
 
-    /// The next records; before it waits for them, what was printed can be seen.
-    async fn next(&self, printer: &mut Printer) -> Result<Fetched, Failure> {
+    /// The next records, or none where a partition has come to its end without any; before it waits for them, what was printed can be seen.
+    async fn next(&self, printer: &mut Printer) -> Result<Option<Fetched>, Failure> {
         let mut next = std::pin::pin!(self.consumer.next());
         let at_once = std::future::poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await;
         if let Poll::Ready(fetched) = at_once {
-            return Ok(fetched?);
+            return Ok(Some(fetched?));
         }
         printer.flush()?;
         tokio::select! {
             biased;
-            fetched = next => Ok(fetched?),
+            fetched = next => Ok(Some(fetched?)),
+            () = self.pass_over() => Ok(None),
             () = stdout_closed() => Err(Failure::StdoutClosed),
             failure = self.time_out() => Err(failure),
+        }
+    }
+
+    /// Partitions at whose end the consumer has passed offsets without records: markers, or aborted transactions.
+    fn passed_over(&self) -> impl Iterator<Item = PartitionIndex> {
+        self.open.iter().filter_map(|(&partition, range)| {
+            let end = range.end?;
+            (self.consumer.position(&self.topic.name, partition)?.offset >= end).then_some(partition)
+        })
+    }
+
+    /// Waits until there is one.
+    async fn pass_over(&self) {
+        if self.open.values().all(|range| range.end.is_none()) {
+            return std::future::pending().await;
+        }
+        while self.passed_over().next().is_none() {
+            tokio::time::sleep(PASSED_OVER_WITHIN).await;
         }
     }
 

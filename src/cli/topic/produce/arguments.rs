@@ -1,6 +1,7 @@
 //! The arguments of `topic produce`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use ringmain_client::{Acks, Codec};
@@ -8,7 +9,7 @@ use ringmain_wire::ids::PartitionIndex;
 
 use super::exported::Lines;
 use super::record::{Header, RecordRules};
-use crate::cli::arguments::BrokerArguments;
+use crate::cli::arguments::{BrokerArguments, parse_timeout};
 use crate::cli::escapes::unescape;
 use crate::cli::number::within;
 use crate::host::controller::PARTITIONS_MAX;
@@ -20,6 +21,7 @@ Examples:
   echo 'customer-7:two coffees' | ringmain topic produce orders -K :
   ringmain topic produce orders access.log -H source=nginx -z zstd
   ringmain topic produce orders --report < orders.txt   # where each one went
+  ringmain topic produce orders day.txt --transactional-id import
   ringmain topic consume orders -e --format json > orders.json
   ringmain topic produce copy --input json < orders.json
   echo '{\"key\": \"a\", \"value\": 7}' | ringmain topic produce orders --input json
@@ -62,6 +64,12 @@ pub(in crate::cli) struct ProduceArguments {
     /// Print `PARTITION OFFSET VALUE` for each record as soon as it is acknowledged.
     #[arg(long)]
     pub(super) report: bool,
+    /// All input is one transaction under this id: committed at its end, aborted on an error or Ctrl-C. Whoever had the id is fenced.
+    #[arg(long, value_name = "ID", conflicts_with = "report")]
+    pub(super) transactional_id: Option<String>,
+    /// The broker aborts the transaction when it is open for longer; 15m at most [default: 1m].
+    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout, requires = "transactional_id")]
+    pub(super) transaction_timeout: Option<Duration>,
     #[command(flatten)]
     pub(super) broker: BrokerArguments,
 }

@@ -9,6 +9,7 @@ mod outstanding;
 mod record;
 mod report;
 mod splitter;
+mod transaction;
 mod typed;
 
 use std::io::{IsTerminal, stdin, stdout};
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use ringmain_client::{
     Acks, AppendError, Client, ClientError, Delivered, PendingDelivery, ProduceRecord, Producer,
-    ProducerConfig,
+    ProducerConfig, Transaction,
 };
 use ringmain_wire::ids::PartitionIndex;
 use tokio::time::Interval;
@@ -61,13 +62,25 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
             "--report prints what was acknowledged, but --acks 0 asks for no acknowledgement",
         ));
     }
+    if arguments.transactional_id.is_some() && arguments.acks() != Acks::All {
+        return Err(Failure::usage("--transactional-id goes with --acks all only"));
+    }
     let report = if arguments.report { Some(Report::new(format)?) } else { None };
     let rules = arguments.rules();
     let headers = rules.borrow_headers();
     with_client(&arguments.broker, async |client| {
         let mut pieces = input::open(&arguments.files)?;
         let limit = find_limit(&client, arguments).await?;
+        let mut holder = None;
+        let mut transaction = None;
+        if let Some(id) = &arguments.transactional_id {
+            let timeout = arguments.transaction_timeout.unwrap_or(transaction::TIMEOUT_DEFAULT);
+            let producer =
+                client.transactional_producer(id, timeout, producer_config(arguments, limit)).await?;
+            transaction = Some(holder.insert(producer).begin().await?);
+        }
         let mut production = Production {
+            transaction,
             topic: &arguments.topic,
             limit,
             producer: client.producer(producer_config(arguments, limit)),
@@ -101,7 +114,10 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
                 Ok(()) => Ending::InputDone,
                 Err(ending) => ending,
             };
-            production.settle(ending).await
+            match production.transaction.take() {
+                Some(transaction) => production.conclude(transaction, ending).await,
+                None => production.settle(ending).await,
+            }
         };
         telling_of_silence(&client, format, work).await
     })
@@ -127,8 +143,9 @@ fn producer_config(arguments: &ProduceArguments, limit: BatchLimit) -> ProducerC
         batch_bytes: ProducerConfig::default().batch_bytes.min(limit.records_bytes_max()),
         record_bytes_max: RECORD_BYTES_MAX,
         buffer_bytes_max: BUFFER_BYTES_MAX,
+        // Beside a transaction the ordinary producer is idle, and needs no id.
+        idempotent: arguments.transactional_id.is_none(),
         delivery_timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
-        ..ProducerConfig::default()
     }
 }
 
@@ -157,6 +174,8 @@ struct Production<'a> {
     topic: &'a str,
     limit: BatchLimit,
     producer: Producer,
+    /// Takes the records in place of the producer.
+    transaction: Option<Transaction<'a>>,
     rules: &'a RecordRules,
     headers: &'a BorrowedHeaders<'a>,
     lines: Lines,
@@ -193,6 +212,7 @@ impl Production<'_> {
                 }
                 _ = self.progress_due.tick() => self.show_progress(),
                 outcome = self.outstanding.next() => self.book(outcome)?,
+                ending = transaction::failed(self.transaction.as_ref()) => return Err(ending),
                 piece = pieces.recv() => match piece {
                     Some(Piece::Bytes(bytes)) => {
                         self.read_bytes += bytes.len() as u64;
@@ -271,6 +291,9 @@ impl Production<'_> {
     /// Gives one record to the producer, booking outcomes meanwhile.
     async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), Ending> {
         let (number, bytes) = (self.taken + 1, record_bytes(record));
+        if self.transaction.is_some() {
+            return self.send_in_transaction(record, bytes).await;
+        }
         let pending = loop {
             match self.producer.try_send(self.topic, record) {
                 Ok(pending) => break pending,
@@ -380,6 +403,9 @@ impl Production<'_> {
         let Self { topic, landed, taken, .. } = self;
         let read = bar(self.read_bytes, self.input_bytes);
         let records = counted(*taken, "record");
+        if self.transaction.is_some() {
+            return self.progress.show(&format!("{topic}: {records} in the transaction{read}"));
+        }
         self.progress.show(&format!("{topic}: {landed} of {records} acknowledged{read}"));
     }
 

@@ -58,7 +58,11 @@ func (c *Client) run(ctx context.Context, command lines.Command, answer lines.An
 	case "produce":
 		answer["offsets"], err = c.produce(ctx, command)
 	case "read":
-		client, err := c.new(kgo.ConsumeTopics(command.Topics...))
+		isolation := kgo.ReadUncommitted()
+		if command.Committed {
+			isolation = kgo.ReadCommitted()
+		}
+		client, err := c.new(kgo.ConsumeTopics(command.Topics...), kgo.FetchIsolationLevel(isolation))
 		if err != nil {
 			return err
 		}

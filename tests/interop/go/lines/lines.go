@@ -41,6 +41,7 @@ type Command struct {
 	Idempotent bool              `json:"idempotent"`
 	Records    []Record          `json:"records"`
 	Count      int               `json:"count"`
+	Committed  bool              `json:"committed"`
 	Member     string            `json:"member"`
 	Group      string            `json:"group"`
 	Assignor   string            `json:"assignor"`

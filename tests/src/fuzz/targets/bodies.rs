@@ -53,6 +53,8 @@ macro_rules! samples {
     };
 }
 
+pub(super) use samples;
+
 /// Who a shard of three says that it is.
 fn introduction() -> Introduction {
     Introduction {

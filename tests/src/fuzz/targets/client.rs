@@ -283,6 +283,12 @@ fn sound_answer(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
         | Api::Vouch
         | Api::CheckPassword
         | Api::TopicSizes
+        | Api::InitTransactions
+        | Api::ProduceInTransaction
+        | Api::CommitInTransaction
+        | Api::EndTransaction
+        | Api::AbortTransaction
+        | Api::ListTransactions
         | Api::CreateTopicWithReplicas => return None,
     })
 }

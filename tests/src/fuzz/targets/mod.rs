@@ -16,3 +16,4 @@ pub(super) mod records;
 pub(super) mod segment;
 pub(super) mod state;
 pub(super) mod superblock;
+pub(super) mod transactions;

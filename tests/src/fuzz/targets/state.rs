@@ -1,6 +1,10 @@
 //! What a log entry says of the settled part of a partition.
 
-use ringmain_wal::state::{PartitionState, ProducerSnapshot, RememberedBatch, SegmentExtent};
+use ringmain_wal::state::{
+    AbortedTransaction, LastMarker, OpenTransaction, PartitionState, ProducerSnapshot, RememberedBatch,
+    SegmentExtent, TransactionsState,
+};
+use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
 use crate::fuzz::Verdict;
@@ -46,6 +50,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
         is_read_only: true,
         compacted_upto: Offset::ZERO,
         replication: None,
+        transactions: None,
     };
     let empty = PartitionState {
         log_start: Offset::ZERO,
@@ -57,7 +62,16 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
         is_read_only: false,
         compacted_upto: Offset::ZERO,
         replication: None,
+        transactions: None,
     };
     let compacted = PartitionState { compacted_upto: Offset(300), ..full.clone() };
-    vec![full.encode(), empty.encode(), compacted.encode()]
+    let (producer, epoch) = (ProducerId(7), ProducerEpoch(1));
+    let decided = CoordinatorPosition { epoch: LeaderEpoch(2), offset: Offset(70) };
+    let transactions = TransactionsState {
+        open: vec![OpenTransaction { producer, epoch, first: Offset(100) }],
+        markers: vec![LastMarker { producer, epoch, offset: Offset(90), decided }],
+        aborted: vec![AbortedTransaction { producer, first: Offset(50), marker: Offset(90) }],
+    };
+    let transactional = PartitionState { transactions: Some(transactions), ..full.clone() };
+    vec![full.encode(), empty.encode(), compacted.encode(), transactional.encode()]
 }

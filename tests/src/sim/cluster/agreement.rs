@@ -21,6 +21,8 @@ pub(super) struct Agreement {
     filling: BTreeSet<(usize, PartitionId)>,
     /// Topics that are to be deleted: nothing of them has to stay.
     leaving: BTreeSet<TopicId>,
+    /// Another topic that lets records go.
+    apart: Option<TopicId>,
 }
 
 /// What was committed of a partition, by whichever node.
@@ -103,9 +105,21 @@ impl Agreement {
 
     /// Where a partition of the topic begins in the copy that has let go most, also if its node is gone.
     pub(super) fn start_of(&self, partition: PartitionIndex) -> Offset {
-        let is_asked = |id: &PartitionId| id.index == partition && *id != PartitionId::METADATA;
+        let is_asked = |id: &PartitionId| {
+            id.index == partition && *id != PartitionId::METADATA && Some(id.topic) != self.apart
+        };
         let logs = self.logs.iter().filter(|(id, _)| is_asked(id));
         logs.map(|(_, log)| log.start).max().unwrap_or_default()
+    }
+
+    /// Where the partitions of this topic begin says nothing of those of the others.
+    pub(super) const fn set_apart(&mut self, topic: TopicId) {
+        self.apart = Some(topic);
+    }
+
+    /// Where a partition of any topic begins in the copy that has let go most.
+    pub(super) fn start_of_id(&self, id: PartitionId) -> Offset {
+        self.logs.get(&id).map_or(Offset::ZERO, |log| log.start)
     }
 
     /// Looks at the copies that a shard of a node has, after its turn. One that is damaged promises nothing: it begins anew where the

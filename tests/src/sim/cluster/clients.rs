@@ -17,6 +17,7 @@ use super::joining::APPLICANTS;
 use super::node::WALL_BEGINS;
 use super::plan::Fault;
 use super::topics::{OPERATOR, partition_of, place_of};
+use super::transactions::is_call;
 use super::wires::{Dial, Who, find};
 use super::{CLIENTS, NODES, Phase, SimEvent, Step, World, judge};
 use crate::history::{Partition, Value};
@@ -379,6 +380,9 @@ impl World {
     }
 
     pub(super) fn client_connected(&mut self, index: usize, name: ConnectionId, wire: u64) {
+        if is_call(name) {
+            return self.call_connected(name, wire);
+        }
         if index >= APPLICANTS {
             return self.applicant_connected(index - APPLICANTS, wire);
         }
@@ -389,6 +393,9 @@ impl World {
     }
 
     pub(super) fn client_refused(&mut self, index: usize, name: ConnectionId) {
+        if is_call(name) {
+            return self.call_closed(name);
+        }
         if index >= APPLICANTS {
             return;
         }
@@ -398,6 +405,9 @@ impl World {
     }
 
     pub(super) fn client_sent(&mut self, index: usize, name: ConnectionId) {
+        if is_call(name) {
+            return self.call_sent(name);
+        }
         if index >= APPLICANTS {
             return;
         }
@@ -406,6 +416,9 @@ impl World {
     }
 
     pub(super) fn client_received(&mut self, index: usize, name: ConnectionId, bytes: &[u8]) {
+        if is_call(name) {
+            return self.call_received(name, bytes);
+        }
         if index >= APPLICANTS {
             return self.applicant_received(index - APPLICANTS, bytes);
         }
@@ -415,6 +428,9 @@ impl World {
     }
 
     pub(super) fn client_closed(&mut self, index: usize, name: ConnectionId) {
+        if is_call(name) {
+            return self.call_closed(name);
+        }
         if index >= APPLICANTS {
             return;
         }

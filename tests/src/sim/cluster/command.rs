@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tracing_subscriber::filter::LevelFilter;
 
 use super::scenarios::{SCENARIOS, Scenario};
-use super::{ClusterOutcome, growth, run, run_growing, run_scenario, wanted};
+use super::{ClusterOutcome, growth, run, run_growing, run_scenario, run_transactions, transactions, wanted};
 
 #[derive(Debug)]
 struct Arguments {
@@ -20,6 +20,8 @@ struct Arguments {
     goes_on: bool,
     /// Nodes and copies come and go.
     grows: bool,
+    /// Clients have transactions.
+    transacts: bool,
 }
 
 /// What many seeds came to.
@@ -40,7 +42,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     let mut total = run_many(&arguments);
     let Arguments { seeds, scenario, .. } = &arguments;
     let number = seeds.end - seeds.start;
-    if scenario.is_none() && number > 1 && !arguments.grows {
+    if scenario.is_none() && number > 1 && !arguments.grows && !arguments.transacts {
         // What was never met is told as well.
         for (what, _) in wanted() {
             total.met.entry(what).or_default();
@@ -62,6 +64,11 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     }
     let missed = if arguments.grows {
         growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
+    } else if arguments.transacts {
+        transactions::WANTED
+            .into_iter()
+            .filter(|what| number >= 100 && !total.met.contains_key(what))
+            .collect()
     } else {
         missed(number, &total.met)
     };
@@ -80,7 +87,8 @@ fn missed(seeds: u64, met: &BTreeMap<&'static str, u64>) -> Vec<&'static str> {
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
-    let mut arguments = Arguments { seeds: 0..0, scenario: None, jobs: 1, goes_on: false, grows: false };
+    let mut arguments =
+        Arguments { seeds: 0..0, scenario: None, jobs: 1, goes_on: false, grows: false, transacts: false };
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => {
@@ -94,6 +102,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             }
             "--jobs" => arguments.jobs = words.next()?.parse().ok()?,
             "--growth" => arguments.grows = true,
+            "--transactions" => arguments.transacts = true,
             "--all" => arguments.goes_on = true,
             seed => {
                 let seed = seed.parse().ok()?;
@@ -101,7 +110,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             }
         }
     }
-    (!arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
+    let is_one_kind = !arguments.transacts || !arguments.grows && arguments.scenario.is_none();
+    (is_one_kind && !arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
 }
 
 fn run_many(arguments: &Arguments) -> Total {
@@ -118,6 +128,7 @@ fn run_many(arguments: &Arguments) -> Total {
                     let outcome = match arguments.scenario {
                         Some(scenario) => run_scenario(scenario, seed),
                         None if arguments.grows => run_growing(seed),
+                        None if arguments.transacts => run_transactions(seed),
                         None => run(seed),
                     };
                     let mut total = total.lock().expect("no thread panics with the totals in hand");

@@ -5,7 +5,8 @@
 //! to become equal again, with everything that was acknowledged. Reading order: `plan` (what may go wrong), this file (what happens
 //! when), `faults`, `older`, `node` (processes and their turns), `files`, `wires` (the network), `clients`. `agreement` watches what nodes
 //! commit while they do; in the end `judge` compares their copies, and the [history](crate::history) is judged. In some runs `topics` come
-//! and go, and with `growth` nodes and copies do. `scenarios` are known ways in which others lost data.
+//! and go, and with `growth` nodes and copies do. With `transactions` there are clients that have such. `scenarios` are known
+//! ways in which others lost data.
 
 mod agreement;
 mod arrival;
@@ -23,6 +24,7 @@ mod plan;
 pub mod scenarios;
 mod shards;
 mod topics;
+mod transactions;
 mod wires;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,6 +117,8 @@ enum SimEvent {
     Apply { node: usize },
     /// The operator wants the cluster to change.
     Change,
+    /// Something happens about transactions.
+    Transact(transactions::Happening),
     /// The scenario goes on.
     Scene { number: usize },
     /// Nothing goes wrong any more.
@@ -172,6 +176,7 @@ struct World {
     /// Those that come and go.
     topics: Vec<Fate>,
     changes: growth::Changes,
+    transactions: transactions::Transactions,
     history: History,
     agreement: Agreement,
     /// Partitions are asked where they end from then on.
@@ -206,6 +211,24 @@ pub fn run(seed: u64) -> ClusterOutcome {
 #[must_use]
 pub fn run_growing(seed: u64) -> ClusterOutcome {
     finish(World::of_kind(seed, None, true))
+}
+
+/// The same of a cluster whose clients have transactions.
+#[must_use]
+pub fn run_transactions(seed: u64) -> ClusterOutcome {
+    run_transactions_of(seed, false)
+}
+
+/// The same with producers whose late requests end later transactions, as Kafka's older protocol lets them: that has to be noticed.
+#[must_use]
+pub fn run_careless_transactions(seed: u64) -> ClusterOutcome {
+    run_transactions_of(seed, true)
+}
+
+fn run_transactions_of(seed: u64, is_careless: bool) -> ClusterOutcome {
+    let mut world = World::new(seed, None);
+    world.plan.let_transact(&mut Random::new(seed, 0x7a5_0008), is_careless);
+    finish(world)
 }
 
 /// Runs a scenario with a seed for all that it leaves open.
@@ -290,6 +313,7 @@ impl World {
             clients,
             topics: Vec::new(),
             changes: growth::Changes::default(),
+            transactions: transactions::Transactions::default(),
             history: History::default(),
             agreement: Agreement::default(),
             asks_from: u64::MAX,
@@ -326,6 +350,7 @@ impl World {
         for client in 0..self.clients.len() {
             self.after(2 * SECOND, SimEvent::Wish { client });
         }
+        self.begin_transactions();
         if self.scenario.is_some() {
             self.after(QUIET, SimEvent::Scene { number: 0 });
         } else {
@@ -383,6 +408,7 @@ impl World {
             SimEvent::Birth { node } => self.birth(node),
             SimEvent::Apply { node } => self.ask_to_join(node),
             SimEvent::Change => self.change(),
+            SimEvent::Transact(happening) => return self.transact(happening),
             SimEvent::PutBack => self.put_back_if_noticed(),
             SimEvent::Scene { number } => self.play(number),
             SimEvent::Heal => self.heal(),
@@ -403,6 +429,7 @@ impl World {
             Phase::Reading { until } => (until, self.what_is_unread()),
             Phase::Active | Phase::Done => return Ok(()),
         };
+        let left = left.or_else(|| self.what_transactions_lack());
         self.acknowledged.note(self.now, self.history.acknowledged());
         self.copied.note(self.now, judge::records_copied(&self.nodes));
         match left {
@@ -412,6 +439,7 @@ impl World {
             Some(_) => self.after(100 * MILLISECOND, SimEvent::Look),
             None if matches!(self.phase, Phase::Healing { .. }) => {
                 judge::compare(&self.nodes)?;
+                self.compare_transactions()?;
                 self.tell("all is equal", [0; 3]);
                 self.phase = Phase::Reading { until: self.now + HEALED_WITHIN };
                 self.after(0, SimEvent::Look);
@@ -423,6 +451,7 @@ impl World {
             }
             None => {
                 self.judge_history();
+                self.judge_transactions()?;
                 self.phase = Phase::Done;
             }
         }

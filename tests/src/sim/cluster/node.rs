@@ -25,6 +25,7 @@ use super::files::{Trouble, Work};
 use super::joining::Standing;
 use super::plan::{MEMORY_BYTES, Plan};
 use super::shards;
+use super::transactions::KAFKA_PORT;
 use super::wires::{Dial, Who, find, nanoseconds};
 use super::{SimEvent, Step, World, stuck};
 use crate::sim::checker::Violation;
@@ -34,7 +35,7 @@ use crate::sim::random::Random;
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
 /// Where clients find a node, and behind it each shard.
-const CLIENT_PORT: u16 = 7092;
+pub(super) const CLIENT_PORT: u16 = 7092;
 pub(super) const SHARD_PORT: u16 = 7100;
 /// Where other nodes find its first shard.
 pub(super) const PEER_PORT: u16 = 33092;
@@ -183,6 +184,8 @@ impl Node {
         }
         let (shard, listener) = if port == CLIENT_PORT {
             ((draw % u64::from(shards)) as u16, Listener::Native)
+        } else if port == KAFKA_PORT {
+            ((draw % u64::from(shards)) as u16, Listener::Kafka)
         } else if let Some(shard) = self.peer_ports.iter().position(|peer| *peer == port) {
             (shard as u16, Listener::Peer)
         } else {
@@ -394,6 +397,7 @@ impl World {
         turning.host.finish_turn(now, &mut effects);
         self.note("turn", [node as u64 + 1, u64::from(shard), effects.len() as u64]);
         self.watch(node, place)?;
+        self.watch_transactions(node, place)?;
         for effect in effects.drain(..) {
             if !self.nodes[node].is_up(start) || self.nodes[node].shards[place].has_stopped {
                 return Ok(());
@@ -509,7 +513,8 @@ impl World {
                 host.handle(now, Event::Inspected { inspected }, &mut effects);
                 effects.into_iter().try_for_each(|effect| self.carry_out(node, shard, now, effect))?;
             }
-            Effect::Mail { to, mail } => {
+            Effect::Mail { to, mut mail } => {
+                self.lessen_partitions(&mut mail);
                 let receiver = &mut self.nodes[node].shards[usize::from(to.get())];
                 if receiver.has_stopped {
                     return Ok(());

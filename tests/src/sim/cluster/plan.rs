@@ -7,6 +7,7 @@ use ringmain_shard::store::settle::SettleConfig;
 
 use super::NODES;
 use super::growth::Growth;
+use super::transactions::Habits;
 use crate::sim::plan::draw_settling;
 use crate::sim::random::Random;
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
@@ -147,6 +148,8 @@ pub(super) struct Plan {
     pub(super) topics_pass: bool,
     /// Nodes and copies do.
     pub(super) growth: Option<Growth>,
+    /// Clients have transactions.
+    pub(super) transactions: Option<Habits>,
 }
 
 impl Plan {
@@ -185,6 +188,7 @@ impl Plan {
             in_sync_min: *topics.pick(&[1, 1, 2]),
             topics_pass: topics.chance(300),
             growth: None,
+            transactions: None,
         }
     }
 

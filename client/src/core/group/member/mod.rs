@@ -7,11 +7,15 @@
 mod outcome;
 mod task;
 
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wire::ids::{Offset, TopicId};
-use ringmain_wire::native::groups::{GroupAssignment, GroupErrorCode, JoinedGroupMember};
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::groups::{
+    CommitOffsetsRequest, GroupAssignment, GroupErrorCode, JoinedGroupMember,
+};
 
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
@@ -199,6 +203,28 @@ impl Member {
         self.places.give(partition, next);
         self.holds_given = true;
         self.work_on(now);
+    }
+
+    /// There are no records at these offsets: a group that has read all before them does not lag.
+    pub(crate) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>) {
+        self.places.skip(partition, offsets, self.terms.commit_every.is_some());
+    }
+
+    /// What a transaction commits for all that was given out.
+    ///
+    /// # Errors
+    /// When it commits by itself, or others read some of that again.
+    pub(crate) fn offsets_for_transaction(&mut self) -> Result<CommitOffsetsRequest, ClientError> {
+        if self.terms.commit_every.is_some() {
+            let message = "a member whose offsets go with transactions must not commit by itself; \
+                           subscribe with GroupConfig::commit_by_hand";
+            return Err(ClientError::Refused {
+                code: ErrorCode::InvalidRequest,
+                message: message.to_owned(),
+            });
+        }
+        let offsets = self.places.enrol().ok_or_else(|| self.lost())?;
+        Ok(CommitOffsetsRequest { from: self.caller(), offsets })
     }
 
     /// The program works on records, or is about to be given more of those that are left: its partitions do not go back meanwhile.

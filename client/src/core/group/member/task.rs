@@ -152,7 +152,7 @@ impl Member {
         self.busy_since.map(|since| since.saturating_add(self.terms.rebalance_timeout))
     }
 
-    fn caller(&self) -> GroupCaller {
+    pub(super) fn caller(&self) -> GroupCaller {
         GroupCaller {
             group: self.group.clone(),
             member: self.id.clone(),

@@ -1,0 +1,177 @@
+//! What one transactional producer asks of the broker, on a connection of its own.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::frame::{self, Api, Body};
+use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupErrorCode, GroupResults};
+use ringmain_wire::native::transactions::{
+    CommitInTransactionRequest, EndTransactionRequest, Incarnation, InitTransactionsRequest,
+    ProduceInTransactionRequest, TransactionErrorCode, TransactionResponse,
+};
+
+use crate::core::ConsumerConfig;
+use crate::core::group::{Asked, Loaded};
+use crate::driver::{Client, Consumer};
+use crate::error::{ClientError, Fault};
+
+/// Between the first two attempts; it doubles.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// When to ask again, and for how long.
+pub(super) struct Attempts<'a> {
+    client: &'a Client,
+    deadline: Duration,
+    pause: Duration,
+}
+
+impl<'a> Attempts<'a> {
+    pub(super) fn within(client: &'a Client, patience: Duration) -> Self {
+        Self { client, deadline: client.shared().now().saturating_add(patience), pause: PAUSE_MIN }
+    }
+
+    /// How long the next one may take.
+    pub(super) fn timeout(&self) -> Duration {
+        let shared = self.client.shared();
+        self.deadline.saturating_sub(shared.now()).max(PAUSE_MAX).min(shared.request_timeout)
+    }
+
+    /// Waits for the next one, or gives the error back that is not worth one.
+    pub(super) async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
+        if error.fault() != Fault::Retriable || self.client.shared().now() + self.pause >= self.deadline {
+            return Err(error);
+        }
+        tokio::time::sleep(self.pause).await;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        Ok(())
+    }
+}
+
+/// The way of one transactional id to the broker, which finds its coordinator and the leaders of partitions.
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    pub(super) client: Client,
+    pub(super) id: Arc<str>,
+    /// Reads nothing. It has a connection as members of groups do: other questions do not wait behind batches.
+    owner: Consumer,
+    patience: Duration,
+}
+
+impl Line {
+    pub(super) fn new(client: &Client, id: &str, patience: Duration) -> Self {
+        Self {
+            client: client.clone(),
+            id: id.into(),
+            owner: client.consumer(ConsumerConfig::default()),
+            patience,
+        }
+    }
+
+    pub(super) fn attempts(&self) -> Attempts<'_> {
+        Attempts::within(&self.client, self.patience)
+    }
+
+    /// Takes the id over.
+    pub(super) async fn init(&self, timeout: Duration) -> Result<Incarnation, ClientError> {
+        let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+        let request = InitTransactionsRequest { id: self.id.to_string(), timeout_ms };
+        self.insist(Api::InitTransactions, request, None).await
+    }
+
+    pub(super) async fn produce(&self, partition: PartitionId, batch: Bytes) -> Result<(), ClientError> {
+        let request = ProduceInTransactionRequest { id: self.id.to_string(), partition };
+        self.insist(Api::ProduceInTransaction, request, Some(batch)).await.map(drop)
+    }
+
+    pub(super) async fn abort(&self, holder: Incarnation) -> Result<Incarnation, ClientError> {
+        let request = EndTransactionRequest { id: self.id.to_string(), holder, commits: false };
+        self.insist(Api::EndTransaction, request, None).await
+    }
+
+    /// Asks once, also over a lost connection: what a refusal means depends on whether it was asked before.
+    pub(super) async fn end(
+        &self,
+        holder: Incarnation,
+        commits: bool,
+        timeout: Duration,
+    ) -> Result<Incarnation, ClientError> {
+        let request = EndTransactionRequest { id: self.id.to_string(), holder, commits };
+        self.ask(Api::EndTransaction, request, None, timeout).await
+    }
+
+    pub(super) async fn commit_offsets(
+        &self,
+        holder: Incarnation,
+        commit: CommitOffsetsRequest,
+    ) -> Result<(), ClientError> {
+        let request = CommitInTransactionRequest { id: self.id.to_string(), holder, commit };
+        let mut attempts = self.attempts();
+        loop {
+            match self.offer_offsets(&request, attempts.timeout()).await {
+                Ok(()) => return Ok(()),
+                // A rebalance waits for the member, which waits for this.
+                Err(error @ ClientError::Group { code: GroupErrorCode::Rebalancing, .. }) => {
+                    return Err(error);
+                }
+                Err(error) => attempts.after(error).await?,
+            }
+        }
+    }
+
+    async fn offer_offsets(
+        &self,
+        request: &CommitInTransactionRequest,
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        let question = Box::new(Asked { api: Api::CommitInTransaction, body: request.clone() });
+        let answer = self.client.wait_for_answer(Some(self.owner.key()), question, timeout).await?;
+        let GroupResults { error, results } = frame::decode(&answer)?;
+        let number = std::iter::once(error).chain(results).find(|&number| number != 0).unwrap_or(0);
+        match GroupErrorCode::from_number(number) {
+            Some(code) => Err(ClientError::Group { group: request.commit.from.group.clone(), code }),
+            None => check(&self.id, number, None),
+        }
+    }
+
+    async fn insist<Q>(&self, api: Api, request: Q, batch: Option<Bytes>) -> Result<Incarnation, ClientError>
+    where
+        Q: Body + Clone + fmt::Debug + Send + 'static,
+    {
+        let mut attempts = self.attempts();
+        loop {
+            match self.ask(api, request.clone(), batch.clone(), attempts.timeout()).await {
+                Ok(holder) => return Ok(holder),
+                Err(error) => attempts.after(error).await?,
+            }
+        }
+    }
+
+    async fn ask<Q>(
+        &self,
+        api: Api,
+        body: Q,
+        payload: Option<Bytes>,
+        timeout: Duration,
+    ) -> Result<Incarnation, ClientError>
+    where
+        Q: Body + fmt::Debug + Send + 'static,
+    {
+        let question = Box::new(Loaded { api, body, payload });
+        let answer = self.client.wait_for_answer(Some(self.owner.key()), question, timeout).await?;
+        let TransactionResponse { error, message, holder, .. } = frame::decode(&answer)?;
+        check(&self.id, error, message).map(|()| holder)
+    }
+}
+
+/// What the error number of an answer says.
+pub(super) fn check(id: &str, number: u16, message: Option<String>) -> Result<(), ClientError> {
+    match TransactionErrorCode::from_number(number) {
+        Some(code) => Err(ClientError::Transaction { id: id.to_owned(), code, message }),
+        None if number == 0 => Ok(()),
+        None => Err(ClientError::Protocol { violation: "an error that this client does not know" }),
+    }
+}

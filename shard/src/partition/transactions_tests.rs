@@ -1,0 +1,225 @@
+//! Transactions in one partition: what readers are shown, what comes too late, and what is left after a cut or a start.
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use ringmain_wal::state::{PartitionState, SegmentExtent};
+use ringmain_wire::batch::{BatchBuilder, Batches, Codec, stamp};
+use ringmain_wire::ids::{LeaderEpoch, PartitionId, ProducerSequence, TimestampMs};
+
+use super::*;
+use crate::partition::tail::LogPlace;
+use crate::partition::{Isolation, Partition};
+
+const EPOCH: LeaderEpoch = LeaderEpoch(1);
+
+fn at(epoch: i32, offset: i64) -> CoordinatorPosition {
+    CoordinatorPosition { epoch: LeaderEpoch(epoch), offset: Offset(offset) }
+}
+
+/// A batch of one record, in the transaction of a producer or in none.
+fn records(producer: Option<i64>, epoch: i16) -> Bytes {
+    let mut builder = BatchBuilder::new(Codec::None);
+    if let Some(producer) = producer {
+        builder.set_producer(ProducerId(producer), ProducerEpoch(epoch), ProducerSequence(0));
+        builder.set_transactional();
+    }
+    builder.append(TimestampMs(0), None, Some(b"value"), &[]);
+    builder.finish().unwrap()
+}
+
+fn marker(producer: i64, epoch: i16, commits: bool, decided: CoordinatorPosition) -> Marker {
+    let (producer, epoch) = (ProducerId(producer), ProducerEpoch(epoch));
+    Marker {
+        producer,
+        epoch,
+        commits,
+        coordinator_epoch: decided.epoch,
+        decided_at: Some(decided.offset),
+        first: None,
+    }
+}
+
+fn empty() -> Partition {
+    Partition::new(PartitionId::default(), EPOCH)
+}
+
+/// Appends a batch, which is not durable yet.
+fn append(partition: &mut Partition, batch: &[u8]) {
+    let mut batch = batch.to_vec();
+    stamp(&mut batch, partition.end(), EPOCH);
+    let header = BatchHeader::parse(&batch).unwrap();
+    partition.note_transactional(&header, &batch);
+    partition.appended(&header, LogPlace::default());
+    partition.frozen(batch.into(), 0, TimestampMs(0));
+}
+
+fn end(partition: &mut Partition, marker: Marker) {
+    let MarkerCheck::Append(marker) = partition.transactions().check_marker(&marker) else {
+        panic!("{marker:?}")
+    };
+    append(partition, &marker.encode(TimestampMs(0)));
+}
+
+/// The offsets of the batches with records that a reader gets from `offset` on, and the first offsets that it is told to be aborted.
+fn shown(partition: &Partition, isolation: Isolation, offset: i64) -> (Vec<i64>, Vec<i64>) {
+    let mut pieces = Vec::new();
+    partition.read_records(Offset(offset), usize::MAX, true, &mut pieces).unwrap();
+    // In one piece, as out of a segment.
+    let mut pieces = vec![Bytes::from(pieces.concat())];
+    let aborted = partition.isolate(isolation, &mut pieces);
+    let bytes = pieces.concat();
+    let headers: Vec<BatchHeader> = Batches::new(&bytes).map(|batch| batch.unwrap().0).collect();
+    assert!(
+        headers.iter().map(|header| header.base_offset.get()).eq(offset..partition.end_for(isolation).get())
+    );
+    let with_records =
+        headers.iter().filter(|header| header.records > 0).map(|header| header.base_offset.get());
+    (with_records.collect(), aborted.iter().map(|aborted| aborted.first.get()).collect())
+}
+
+#[test]
+fn readers_wait_until_the_marker_of_the_oldest_transaction_is_committed() {
+    let mut partition = empty();
+    for producer in [None, Some(1), Some(2), None] {
+        append(&mut partition, &records(producer, 0));
+    }
+    end(&mut partition, marker(2, 0, true, at(0, 1)));
+    end(&mut partition, marker(1, 0, false, at(0, 2)));
+    partition.advance(Offset(5));
+    assert_eq!(partition.stable_end(), Offset(1));
+    assert_eq!(shown(&partition, Isolation::Stable, 0), (vec![0], vec![]));
+    assert_eq!(shown(&partition, Isolation::Uncommitted, 0), (vec![0, 1, 2, 3, 4], vec![]));
+    partition.advance(Offset(6));
+    assert_eq!(shown(&partition, Isolation::Stable, 2), (vec![2, 3, 4, 5], vec![1]));
+    assert_eq!(shown(&partition, Isolation::Committed, 0), (vec![0, 2, 3], vec![]));
+}
+
+#[test]
+fn records_are_deleted_through_an_open_transaction() {
+    let mut partition = empty();
+    (0..3).for_each(|_| append(&mut partition, &records(Some(1), 0)));
+    partition.advance(Offset(3));
+    let _ = partition.move_log_start(Offset(2), LogPlace::default());
+    assert_eq!(partition.stable_end(), Offset(2));
+    end(&mut partition, marker(1, 0, false, at(0, 1)));
+    partition.advance(Offset(4));
+    assert_eq!(shown(&partition, Isolation::Committed, 2), (vec![], vec![]));
+    let _ = partition.move_log_start(Offset(4), LogPlace::default());
+    assert_eq!(partition.transactions().aborted_count(), 0);
+}
+
+#[test]
+fn nothing_that_comes_late_opens_or_ends_a_transaction() {
+    let mut partition = empty();
+    let check = |partition: &Partition, epoch, enrolled| {
+        partition.transactions().check(&BatchHeader::parse(&records(Some(1), epoch)).unwrap(), enrolled)
+    };
+    assert_eq!(check(&partition, 0, None), Err(Reason::NotEnrolled));
+    assert_eq!(check(&partition, 0, Some(at(1, 10))), Ok(()));
+    // The marker overtakes the first batch.
+    let abort = marker(1, 0, false, at(1, 11));
+    end(&mut partition, abort);
+    assert_eq!(check(&partition, 0, Some(at(1, 10))), Err(Reason::NotEnrolled));
+    // The next transaction has the same epoch, in the older protocol.
+    assert_eq!(check(&partition, 0, Some(at(1, 12))), Ok(()));
+    append(&mut partition, &records(Some(1), 0));
+    assert_eq!(check(&partition, 0, None), Ok(()));
+    assert_eq!(partition.transactions().check_marker(&abort), MarkerCheck::Repeat(Offset(0)));
+    let deposed = marker(1, 0, false, at(0, 11));
+    assert_eq!(
+        partition.transactions().check_marker(&deposed),
+        MarkerCheck::Refused(Reason::FencedLeaderEpoch)
+    );
+    end(&mut partition, marker(1, 1, false, at(1, 13)));
+    assert_eq!(check(&partition, 0, Some(at(1, 14))), Err(Reason::ProducerFenced));
+}
+
+#[test]
+fn an_operator_ends_only_what_is_open() {
+    let mut partition = empty();
+    let by_hand = |epoch| Marker { decided_at: None, ..marker(1, epoch, false, at(0, 0)) };
+    assert_eq!(partition.transactions().check_marker(&by_hand(3)), MarkerCheck::Needless);
+    append(&mut partition, &records(Some(1), 3));
+    assert_eq!(
+        partition.transactions().check_marker(&by_hand(2)),
+        MarkerCheck::Refused(Reason::ProducerFenced)
+    );
+    end(&mut partition, by_hand(3));
+    assert_eq!((partition.transactions().open().count(), partition.transactions().aborted_count()), (0, 1));
+}
+
+/// A partition in which producers have appended a record, or have ended their transactions so.
+fn of(steps: &[(i64, Option<bool>)]) -> Partition {
+    let mut partition = empty();
+    for (step, &(producer, ends)) in (0..).zip(steps) {
+        match ends {
+            None => append(&mut partition, &records(Some(producer), 0)),
+            Some(commits) => end(&mut partition, marker(producer, 0, commits, at(0, step))),
+        }
+    }
+    partition.advance(partition.end());
+    partition
+}
+
+fn known(partition: &Partition) -> (Offset, TransactionsState) {
+    (partition.stable_end(), partition.transactions().snapshot(partition.end()))
+}
+
+/// Settles the batches below `end`, and gives the state that says so.
+fn settle(partition: &mut Partition, end: usize) -> PartitionState {
+    let (base, end, created) = (Offset::ZERO, Offset(end as i64), TimestampMs(0));
+    if end > base {
+        partition.settled(SegmentExtent {
+            base,
+            end,
+            bytes: 1,
+            created,
+            max_timestamp: created,
+            revision: 0,
+        });
+    }
+    partition.state_logging(LogPlace::default());
+    // Its batches have no sequences that fit.
+    PartitionState::decode(&PartitionState { producers: Vec::new(), ..partition.state() }.encode()).unwrap()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(35), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_cut_and_a_start_leave_what_the_batches_say(
+        steps in prop::collection::vec((0..3_i64, prop::option::weighted(0.4, any::<bool>())), 1..30),
+        places in any::<[prop::sample::Index; 2]>(),
+    ) {
+        let mut places = places.map(|place| place.index(steps.len() + 1));
+        places.sort_unstable();
+        let [settled, later] = places;
+        let mut whole = of(&steps);
+        let batches: Vec<Bytes> = whole.tail().batches().map(|batch| batch.bytes.clone()).collect();
+        let state = settle(&mut whole, settled);
+
+        // The state stands in the log behind some of the batches that it does not cover.
+        let mut replayed = empty();
+        for (place, batch) in batches.iter().map(Some).chain([None]).enumerate() {
+            if place == later {
+                replayed.replayed_state(state.clone(), LogPlace::default());
+            }
+            if let Some(batch) = batch {
+                replayed.replayed(&BatchHeader::parse(batch).unwrap(), EPOCH, batch.clone(), 0, LogPlace::default());
+            }
+        }
+        prop_assert_eq!(known(&replayed), known(&whole));
+
+        // Or the batches that it covers are gone from the log.
+        let mut recycled = empty();
+        recycled.replayed_state(state, LogPlace::default());
+        for batch in &batches[settled..] {
+            recycled.replayed(&BatchHeader::parse(batch).unwrap(), EPOCH, batch.clone(), 0, LogPlace::default());
+        }
+        prop_assert_eq!(known(&recycled), known(&whole));
+
+        let _ = whole.truncate(Offset(later as i64), LogPlace::default());
+        prop_assert_eq!(known(&whole), known(&of(&steps[..later])));
+    }
+}

@@ -1,0 +1,173 @@
+//! Offsets that count if a transaction is committed.
+//!
+//! Of two offsets for one partition, the one counts whose record stands later in the log, wherever the marker does: compaction keeps that
+//! one, too. So the coordinator writes nothing of its own accord about a partition that has such an offset.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_shard::time::Now;
+use ringmain_wire::batch::{CoordinatorPosition, Marker};
+use ringmain_wire::ids::{PartitionIndex, ProducerId};
+
+use super::coordinator::Coordinator;
+use super::doubts::OffsetPlace;
+use super::record::Record;
+use super::{Committed, Enrolment, Name, TopicOffsets};
+
+/// Offsets that the log has, of transactions that it has no marker for.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    /// In the order of the log.
+    places: BTreeMap<OffsetPlace, Vec<(ProducerId, Committed)>>,
+    producers: BTreeMap<ProducerId, OfProducer>,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct OfProducer {
+    places: BTreeSet<OffsetPlace>,
+    bytes: usize,
+    /// Where its coordinator has said that they belong to its transaction; unknown of what was there before this one began.
+    enrolled: Option<CoordinatorPosition>,
+}
+
+/// What one of them costs in memory besides its text.
+const OFFSET_BYTES: usize = 320;
+
+impl Pending {
+    /// The next record of the log; of the transaction of a producer, or of none.
+    pub(super) fn note(&mut self, producer: Option<ProducerId>, record: &Record) {
+        if producer.is_none() && self.places.is_empty() {
+            return;
+        }
+        let (Some(place), Record::Offset { committed, .. }) = (record.offset_place(), record) else { return };
+        let Some((producer, committed)) = producer.zip(committed.clone()) else {
+            self.places.remove(&place);
+            return;
+        };
+        let of_producer = self.producers.entry(producer).or_default();
+        if of_producer.places.insert(place.clone()) {
+            let bytes = OFFSET_BYTES + place.0.len() + 2 * place.1.len() + committed.metadata.len();
+            of_producer.bytes += bytes;
+            self.bytes += bytes;
+        }
+        let waiting = self.places.entry(place).or_default();
+        waiting.retain(|(other, _)| *other != producer);
+        waiting.push((producer, committed));
+    }
+
+    /// The transaction of a producer ends. Gives the offsets that count from now on.
+    pub(super) fn end(&mut self, producer: ProducerId, commits: bool) -> Vec<Record> {
+        let OfProducer { places, bytes, .. } = self.producers.remove(&producer).unwrap_or_default();
+        self.bytes -= bytes;
+        let ended = |place: OffsetPlace| {
+            let waiting = self.places.get_mut(&place)?;
+            let at = waiting.iter().position(|(other, _)| *other == producer)?;
+            let (_, committed) = waiting.remove(at);
+            waiting.drain(..if commits { at } else { 0 });
+            if waiting.is_empty() {
+                self.places.remove(&place);
+            }
+            let (group, topic, partition) = place;
+            commits.then_some(Record::Offset { group, topic, partition, committed: Some(committed) })
+        };
+        places.into_iter().filter_map(ended).collect()
+    }
+
+    /// Those of a producer that were noted last were committed on that word.
+    pub(super) fn note_enrolled(&mut self, Enrolment { holder, enrolled }: Enrolment) {
+        self.producers.entry(holder.producer).and_modify(|it| it.enrolled = Some(enrolled));
+    }
+
+    /// Memory that they hold.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn has(&self, place: &OffsetPlace) -> bool {
+        self.places.contains_key(place)
+    }
+
+    /// Those of a group.
+    pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = &OffsetPlace> {
+        let first = (group.clone(), String::new(), PartitionIndex(0));
+        self.places.range(first..).map(|(place, _)| place).take_while(move |(of, ..)| of == group)
+    }
+
+    /// The last one for each partition.
+    pub(super) fn last(&self) -> impl Iterator<Item = (&OffsetPlace, &Committed)> {
+        self.places.iter().filter_map(|(place, waiting)| Some((place, &waiting.last()?.1)))
+    }
+}
+
+impl Coordinator {
+    /// The marker of a producer is committed, and all that stands before it has taken effect.
+    pub(super) fn end_transaction(&mut self, now: Now, marker: &Marker) {
+        let enrolled = self.pending.producers.get(&marker.producer).and_then(|it| it.enrolled);
+        if marker.position().is_some_and(|decided| Some(decided) < enrolled) {
+            // It has come once more, and these are of the next transaction.
+            return;
+        }
+        let records = self.pending.end(marker.producer, marker.commits);
+        self.apply_all(now, records);
+    }
+
+    /// Says of which of these offsets of a group a transaction may yet commit others: whoever went on from them would read records twice.
+    pub(super) fn note_unstable(&self, group: &str, topics: &mut [TopicOffsets]) {
+        let group = Name::from(group);
+        let coming = self.out.journal.unsettled_in_transactions().filter(|record| *record.group() == group);
+        let places = coming.filter_map(Record::offset_place).chain(self.pending.of(&group).cloned());
+        let mut unstable: BTreeMap<String, BTreeSet<PartitionIndex>> = BTreeMap::new();
+        for (_, topic, partition) in places {
+            unstable.entry(topic).or_default().insert(partition);
+        }
+        for TopicOffsets { topic, partitions, unstable: told } in topics {
+            let Some(unstable) = unstable.get(topic) else { continue };
+            told.extend(partitions.iter().map(|(index, _)| *index).filter(|index| unstable.contains(index)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
+
+    use super::*;
+
+    fn record(offset: i64) -> Record {
+        let committed = Committed {
+            offset: Offset(offset),
+            leader_epoch: LeaderEpoch(0),
+            metadata: String::new(),
+            at: TimestampMs(0),
+            expires: None,
+            topic_id: None,
+        };
+        Record::Offset {
+            group: "billing".into(),
+            topic: "orders".to_owned(),
+            partition: PartitionIndex(0),
+            committed: Some(committed),
+        }
+    }
+
+    #[test]
+    fn the_offset_counts_whose_record_stands_last_wherever_markers_do() {
+        let [one, other] = [1, 2].map(ProducerId);
+        let mut pending = Pending::default();
+        pending.note(Some(one), &record(5));
+        pending.note(Some(other), &record(6));
+        assert_eq!(pending.end(other, true), [record(6)]);
+        assert_eq!(pending.end(one, true), []);
+
+        pending.note(Some(one), &record(7));
+        pending.note(Some(other), &record(8));
+        assert_eq!(pending.end(other, false), []);
+        assert_eq!(pending.end(one, true), [record(7)]);
+
+        pending.note(Some(one), &record(9));
+        pending.note(None, &record(10));
+        assert_eq!(pending.end(one, true), []);
+        assert!(pending.places.is_empty() && pending.producers.is_empty() && pending.bytes() == 0);
+    }
+}

@@ -1,0 +1,346 @@
+//! Transactions as Kafka's clients see them, in both protocols, on a node of several shards.
+
+use core::time::Duration;
+
+use ringmain_wire::batch::{BatchBuilder, Batches, Codec};
+use ringmain_wire::ids::{ProducerSequence, TimestampMs};
+use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnRequest;
+use ringmain_wire::kafka::add_partitions_to_txn::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
+};
+use ringmain_wire::kafka::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse,
+};
+use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
+use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ringmain_wire::kafka::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use ringmain_wire::kafka::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
+use ringmain_wire::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse};
+use ringmain_wire::kafka::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
+use ringmain_wire::kafka::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+    TxnOffsetCommitResponse,
+};
+use ringmain_wire::kafka::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use ringmain_wire::kafka::{Records, Request};
+
+use super::*;
+use crate::kafka::testing::{Answer as Frame, Client};
+
+const ID: &str = "payments";
+const TOPIC: &str = "orders";
+const GROUP: &str = "billing";
+const FINE: KafkaError = KafkaError::None;
+
+/// A producer, of the newer protocol or of the older one.
+struct Producer {
+    client: Client,
+    is_new: bool,
+    id: i64,
+    epoch: i16,
+}
+
+impl Producer {
+    fn new(is_new: bool) -> Self {
+        let mut client = Client::new(3);
+        client.create(TOPIC, 3);
+        let mut producer = Self { client, is_new, id: -1, epoch: -1 };
+        assert_eq!(producer.init(), KafkaError::CoordinatorLoadInProgress, "its log is created first");
+        assert_eq!(producer.init(), FINE);
+        producer
+    }
+
+    fn ask<'a>(&mut self, version: i16, request: &impl Request<'a>) -> Frame {
+        let connection = self.client.connection(1);
+        self.client.send(connection, version, request);
+        self.client.node.pass(Duration::from_millis(20));
+        self.client.answer(connection, version).expect("an answer")
+    }
+
+    fn init(&mut self) -> KafkaError {
+        self.init_in(5)
+    }
+
+    fn init_in(&mut self, version: i16) -> KafkaError {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(ID),
+            transaction_timeout_ms: 10_000,
+            ..Default::default()
+        };
+        let response: InitProducerIdResponse = self.ask(version, &request).read();
+        (self.id, self.epoch) = (response.producer_id, response.producer_epoch);
+        response.error_code
+    }
+
+    fn add(&mut self, partitions: Vec<i32>) -> Vec<KafkaError> {
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: ID,
+            v3_and_below_producer_id: self.id,
+            v3_and_below_producer_epoch: self.epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: TOPIC, partitions }],
+            ..Default::default()
+        };
+        let answer = self.ask(3, &request);
+        let response: AddPartitionsToTxnResponse<'_> = answer.read();
+        response.results_by_topic_v3_and_below[0]
+            .results_by_partition
+            .iter()
+            .map(|it| it.partition_error_code)
+            .collect()
+    }
+
+    fn batch(&self, sequence: i32) -> Bytes {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(self.id), ProducerEpoch(self.epoch), ProducerSequence(sequence));
+        builder.set_transactional();
+        builder.append(TimestampMs(1_800_000_000_000), None, Some(b"paid"), &[]);
+        builder.finish().unwrap()
+    }
+
+    /// Sends a batch, whether or not its partition is enrolled.
+    fn send(&mut self, version: i16, index: i32, sequence: i32) -> KafkaError {
+        let batch = self.batch(sequence);
+        let answer = self.ask(version, &produce(index, &batch));
+        answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code
+    }
+
+    fn produce(&mut self, index: i32, sequence: i32) {
+        if !self.is_new {
+            assert_eq!(self.add(vec![index]), [FINE]);
+        }
+        assert_eq!(self.send(if self.is_new { 12 } else { 11 }, index, sequence), FINE);
+    }
+
+    fn commit_offset(&mut self, committed_offset: i64) -> KafkaError {
+        let (transactional_id, producer_id, producer_epoch, group_id) = (ID, self.id, self.epoch, GROUP);
+        if !self.is_new {
+            let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+            let code = self.ask(4, &request).read::<AddOffsetsToTxnResponse>().error_code;
+            if code != FINE {
+                return code;
+            }
+        }
+        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        let topics = vec![TxnOffsetCommitRequestTopic { name: TOPIC, partitions }];
+        let request = TxnOffsetCommitRequest {
+            transactional_id,
+            group_id,
+            producer_id,
+            producer_epoch,
+            topics,
+            ..Default::default()
+        };
+        let answer = self.ask(if self.is_new { 5 } else { 4 }, &request);
+        answer.read::<TxnOffsetCommitResponse<'_>>().topics[0].partitions[0].error_code
+    }
+
+    fn end(&mut self, committed: bool) -> KafkaError {
+        let request = EndTxnRequest {
+            transactional_id: ID,
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            committed,
+        };
+        let response: EndTxnResponse = self.ask(if self.is_new { 5 } else { 4 }, &request).read();
+        if self.is_new && response.error_code == FINE {
+            (self.id, self.epoch) = (response.producer_id, response.producer_epoch);
+        }
+        response.error_code
+    }
+
+    /// What a reader of committed records gets: the last stable offset, how many batches, and where aborted transactions begin.
+    fn read(&mut self, partition: i32) -> (i64, usize, Vec<i64>) {
+        let partitions =
+            vec![FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: TOPIC, partitions, ..Default::default() }];
+        let answer = self.ask(12, &FetchRequest { isolation_level: 1, topics, ..Default::default() });
+        let response: FetchResponse<'_> = answer.read();
+        let part = &response.responses[0].partitions[0];
+        let Records::Within(records) = part.records else { panic!("{part:?}") };
+        let aborted = part.aborted_transactions.iter().flatten().map(|aborted| aborted.first_offset);
+        (part.last_stable_offset, Batches::new(records).count(), aborted.collect())
+    }
+
+    fn offset(&mut self, require_stable: bool) -> (KafkaError, i64) {
+        let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC, partition_indexes: vec![0] }]);
+        let answer = self
+            .ask(7, &OffsetFetchRequest { group_id: GROUP, topics, require_stable, ..Default::default() });
+        let response: OffsetFetchResponse<'_> = answer.read();
+        let part = &response.topics[0].partitions[0];
+        (part.error_code, part.committed_offset)
+    }
+
+    fn state(&mut self) -> String {
+        let answer = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID] });
+        answer.read::<DescribeTransactionsResponse<'_>>().transaction_states[0].transaction_state.to_string()
+    }
+}
+
+fn produce(index: i32, batch: &[u8]) -> ProduceRequest<'_> {
+    let partition_data = vec![PartitionProduceData { index, records: Records::Within(batch) }];
+    let topic_data = vec![TopicProduceData { name: TOPIC, partition_data, ..Default::default() }];
+    ProduceRequest { transactional_id: Some(ID), acks: -1, topic_data, ..Default::default() }
+}
+
+#[test]
+fn a_client_that_does_not_ask_twice_finds_the_log_of_groups_there() {
+    let mut producer = Producer::new(false);
+    assert_eq!(producer.init_in(1), FINE);
+    assert_eq!(producer.commit_offset(7), FINE);
+}
+
+#[test]
+fn records_and_offsets_count_together_or_not_at_all() {
+    for is_new in [false, true] {
+        let mut producer = Producer::new(is_new);
+        (0..3).for_each(|index| producer.produce(index, 0));
+        assert_eq!(
+            producer.commit_offset(7),
+            KafkaError::CoordinatorLoadInProgress,
+            "the log of groups is created first"
+        );
+        assert_eq!(producer.commit_offset(7), FINE);
+        assert_eq!([0, 1, 2].map(|index| producer.read(index)), [(); 3].map(|()| (0, 0, vec![])));
+        assert_eq!(
+            [true, false].map(|stable| producer.offset(stable)),
+            [(KafkaError::UnstableOffsetCommit, -1), (FINE, -1)]
+        );
+        assert_eq!(producer.end(true), FINE);
+        assert_eq!([0, 1, 2].map(|index| producer.read(index)), [(); 3].map(|()| (2, 2, vec![])));
+        assert_eq!(producer.offset(true), (FINE, 7));
+
+        producer.produce(1, i32::from(!is_new));
+        assert_eq!((producer.commit_offset(8), producer.end(false)), (FINE, FINE));
+        assert_eq!((producer.read(1), producer.offset(true)), ((4, 4, vec![2]), (FINE, 7)));
+    }
+}
+
+#[test]
+fn a_batch_outside_its_transaction_opens_none() {
+    let mut producer = Producer::new(false);
+    assert_eq!(
+        producer.add(vec![0, 9]),
+        [KafkaError::OperationNotAttempted, KafkaError::UnknownTopicOrPartition]
+    );
+    assert_eq!(
+        [10, 11].map(|version| producer.send(version, 0, 0)),
+        [KafkaError::InvalidTxnState, KafkaError::TransactionAbortable]
+    );
+    producer.produce(0, 0);
+    assert_eq!(producer.end(false), FINE);
+    assert_eq!(producer.send(11, 0, 1), KafkaError::TransactionAbortable);
+    let batch = producer.batch(1);
+    let answer = producer.ask(12, &ProduceRequest { transactional_id: None, ..produce(0, &batch) });
+    assert_eq!(
+        answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
+        KafkaError::InvalidTxnState
+    );
+    assert_eq!(producer.read(0), (2, 2, vec![0]));
+}
+
+#[test]
+fn batches_wait_in_order_behind_the_first() {
+    let mut producer = Producer::new(true);
+    let connection = producer.client.connection(0);
+    let request = |sequence| produce(2, &producer.batch(sequence)).encode(7, "test", 12).into_bytes();
+    let requests: Vec<Bytes> = (0..5).map(request).collect();
+    producer.client.node.send(connection, &requests.concat());
+    producer.client.node.pass(Duration::ZERO);
+    for offset in 0..5 {
+        let answer = producer.client.answer(connection, 12).expect("an answer");
+        let part = answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].clone();
+        assert_eq!((part.error_code, part.base_offset), (FINE, offset));
+    }
+}
+
+#[test]
+fn a_transaction_that_is_left_ends_by_itself_and_its_producer_is_fenced() {
+    for is_new in [false, true] {
+        let mut producer = Producer::new(is_new);
+        producer.produce(0, 0);
+        let latest = |producer: &mut Producer, isolation_level| {
+            let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+            let topics = vec![ListOffsetsTopic { name: TOPIC, partitions }];
+            let answer =
+                producer.ask(7, &ListOffsetsRequest { isolation_level, topics, ..Default::default() });
+            answer.read::<ListOffsetsResponse<'_>>().topics[0].partitions[0].offset
+        };
+        assert_eq!([0, 1].map(|level| latest(&mut producer, level)), [1, 0]);
+        producer.client.node.pass(Duration::from_secs(10));
+        assert_eq!((producer.read(0), producer.state().as_str()), ((2, 2, vec![0]), "CompleteAbort"));
+        assert_eq!(
+            [0, 1].map(|index| producer.send(11, index, 1 - index)),
+            [KafkaError::InvalidProducerEpoch; 2]
+        );
+        assert_eq!(producer.end(true), KafkaError::ProducerFenced);
+    }
+}
+
+#[test]
+fn a_transaction_ends_although_its_topic_is_gone() {
+    let mut producer = Producer::new(true);
+    producer.produce(0, 0);
+    producer.client.delete(TOPIC);
+    assert_eq!((producer.end(true), producer.state().as_str()), (FINE, "CompleteCommit"));
+}
+
+#[test]
+fn tools_list_transactions_and_abort_one_in_a_partition() {
+    let mut producer = Producer::new(true);
+    producer.produce(0, 0);
+    for (state, pattern, listed) in [("Ongoing", "pay.*", 1), ("Empty", "pay.*", 0), ("Ongoing", "pay", 0)] {
+        let request = ListTransactionsRequest {
+            state_filters: vec![state, "Lost"],
+            transactional_id_pattern: Some(pattern),
+            ..Default::default()
+        };
+        let answer = producer.ask(2, &request);
+        let response: ListTransactionsResponse<'_> = answer.read();
+        assert_eq!(
+            (response.transaction_states.len(), response.unknown_state_filters),
+            (listed, vec!["Lost".into()])
+        );
+    }
+    let topics = vec![WritableTxnMarkerTopic { name: TOPIC, partition_indexes: vec![0, 9] }];
+    let marker = WritableTxnMarker {
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        topics,
+        ..Default::default()
+    };
+    let answer = producer.ask(1, &WriteTxnMarkersRequest { markers: vec![marker] });
+    let response: WriteTxnMarkersResponse<'_> = answer.read();
+    let codes: Vec<KafkaError> =
+        response.markers[0].topics[0].partitions.iter().map(|part| part.error_code).collect();
+    assert_eq!((codes, producer.read(0)), (vec![FINE, KafkaError::UnknownTopicOrPartition], (2, 2, vec![0])));
+}
+
+#[test]
+fn a_transactional_id_takes_permission() {
+    let mut client = Client::permitted(1, &[(Operation::Write, Resource::transactional_id("another"))]);
+    let request =
+        InitProducerIdRequest { transactional_id: Some(ID), transaction_timeout_ms: 1, ..Default::default() };
+    assert_eq!(client.ask(&request).read::<InitProducerIdResponse>().error_code, ID_DENIED);
+    assert_eq!(
+        client
+            .ask(&EndTxnRequest { transactional_id: ID, ..Default::default() })
+            .read::<EndTxnResponse>()
+            .error_code,
+        ID_DENIED
+    );
+    let answer = client.ask(&DescribeTransactionsRequest { transactional_ids: vec![ID] });
+    assert_eq!(answer.read::<DescribeTransactionsResponse<'_>>().transaction_states[0].error_code, ID_DENIED);
+    client.permit(&[(Operation::Write, Resource::topic(TOPIC))], None);
+    let answer = client.ask(&produce(0, &[]));
+    assert_eq!(
+        answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
+        ID_DENIED
+    );
+}

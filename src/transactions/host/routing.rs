@@ -1,0 +1,155 @@
+//! How a question finds the leader of a partition: by a letter to the shard that owns it here, and from there in a frame to the node that
+//! leads it. The answer goes the same way back. Whoever asks, asks again if none comes.
+
+use core::time::Duration;
+
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::time::Now;
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::frame;
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::{
+    AskTransaction, TRANSACTIONS_VERSION, TransactionAnswer as Answer, TransactionAnswered,
+    TransactionQuestion as Question,
+};
+
+use super::{Errand, Origin, Reach, Seat, Task};
+use crate::cluster::remote::RemoteRequest;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::host::post::Letter;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// How long another node may take to answer: longer than a coordinator lets anybody wait.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// One line of a letter between shards.
+#[derive(Debug)]
+pub enum TransactionPost {
+    /// To the owner of a partition, under a number of the sender's.
+    Ask(u64, Errand),
+    /// Back from there.
+    Answer(u64, Answer),
+}
+
+impl ShardHost {
+    /// Takes a question one step further.
+    pub(super) fn route_errand(
+        &mut self,
+        now: Now,
+        origin: Origin,
+        errand: Errand,
+        effects: &mut Effects<Mail>,
+    ) {
+        if self.transactions.is_closing {
+            return self.transactions.answer(origin, Code::NotLeader);
+        }
+        let (partition, owner) = (errand.partition, self.owner(errand.partition));
+        if owner != self.identity.shard {
+            let number = self.transactions.wait(origin);
+            return self.transactions.post.push(owner, TransactionPost::Ask(number, errand));
+        }
+        self.adjust_first([partition]);
+        match (self.led_elsewhere(partition), errand.reach) {
+            (Ok(None), _) => match errand.question {
+                Question::About(id, wish) => {
+                    self.ask_transaction_seat(now, origin, partition, (&id, wish), effects);
+                }
+                Question::List { only_open } => {
+                    let listed =
+                        self.serving_seat(now, partition, effects).map(|it| it.list(now.wall, only_open));
+                    self.transactions.answer(origin, listed.map_or_else(Answer::from, Answer::Described));
+                }
+                Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
+                Question::Append(id) => self.append_for(now, origin, partition, &id, &errand.batch),
+            },
+            (Ok(Some(peer)), Reach::Cluster) => self.send_errand(now, origin, peer, errand),
+            _ => self.transactions.answer(origin, Code::NotLeader),
+        }
+    }
+
+    fn send_errand(&mut self, now: Now, origin: Origin, peer: Peer, errand: Errand) {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
+            return self.transactions.answer(origin, Code::NotLeader);
+        };
+        let (request, Errand { partition, question, batch, .. }) = (cluster.remote.next_number(), errand);
+        let frame = encode(Kind::AskTransaction, &AskTransaction { request, partition, question }, [batch]);
+        if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {
+            cluster.remote.insert(
+                request,
+                peer,
+                now.mono + ANSWERED_WITHIN,
+                RemoteRequest::Transaction(origin),
+            );
+        } else {
+            self.transactions.answer(origin, Code::NotLeader);
+        }
+    }
+
+    /// Takes an answer one step back.
+    pub(super) fn route_answer(
+        &mut self,
+        now: Now,
+        origin: Origin,
+        answer: Answer,
+        effects: &mut Effects<Mail>,
+    ) {
+        match origin {
+            Origin::Client(number, place) => self.handle_client_answered(now, number, place, answer, effects),
+            Origin::Gate(key) => self.open_gate(now, key, &answer, effects),
+            Origin::Coordinator(id, delivery) => {
+                if let Some(coordinator) = self.transactions.seat(id).and_then(Seat::coordinator) {
+                    coordinator.handle_delivered(now.mono, *delivery, answer == Answer::Marked);
+                }
+            }
+            Origin::Shard(shard, number) => {
+                self.transactions.post.push(shard, TransactionPost::Answer(number, answer));
+            }
+            Origin::Peer(peer, request) => {
+                let Some(links) = &mut self.links else { return };
+                let frame =
+                    |answer| encode(Kind::TransactionAnswered, &TransactionAnswered { request, answer }, []);
+                if links.send(peer, frame(answer)).is_err() {
+                    // Where the way back is lost, the other node has given the question up; where it is full, it asks again.
+                    let _ = links.send(peer, frame(Code::Unavailable.into()));
+                }
+            }
+        }
+    }
+
+    /// Sends what is to be said.
+    pub(super) fn poll_transaction_post(&mut self, effects: &mut Effects<Mail>) {
+        for (to, letter) in self.transactions.post.poll_letters() {
+            effects.push(Effect::Mail { to, mail: Mail::Transactions { letter } });
+        }
+    }
+
+    /// A letter has come.
+    pub(crate) fn handle_transaction_post(&mut self, from: ShardId, letter: Letter<TransactionPost>) {
+        for line in self.transactions.post.open(from, letter) {
+            match line {
+                TransactionPost::Ask(number, errand) => {
+                    self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), errand));
+                }
+                TransactionPost::Answer(number, answer) => self.transactions.answer_number(number, answer),
+            }
+        }
+    }
+
+    /// Another node asks. It is not sent on again: who leads is known better there, or soon will be.
+    pub(crate) fn handle_transaction_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
+        let errand = Errand { partition, reach: Reach::Node, question, batch: frame.keep(frame.payload) };
+        self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), errand));
+    }
+
+    /// Another node has answered.
+    pub(crate) fn handle_transaction_answered(&mut self, frame: &PeerFrame<'_>) {
+        let Ok(TransactionAnswered { request, answer }) = frame::decode(frame.body) else { return };
+        let is_such = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
+        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_such));
+        if let Some(RemoteRequest::Transaction(origin)) = asked {
+            self.transactions.answer(origin, answer);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! What clients and nodes say about transactions, and the markers that end them.
+
+use ringmain_wire::batch::{CoordinatorPosition, Marker};
+use ringmain_wire::ids::{
+    LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TimestampMs, TopicId,
+};
+use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset};
+use ringmain_wire::native::transactions::*;
+use ringmain_wire::peer::{
+    AskTransaction, EnrolledCommit, TransactionAnswer, TransactionAnswered, TransactionQuestion,
+    TransactionWish,
+};
+
+use super::bodies::{Sample, samples};
+use crate::fuzz::Verdict;
+
+const PARTITION: PartitionId = PartitionId { topic: TopicId([1; 16]), index: PartitionIndex(3) };
+const HOLDER: Incarnation = Incarnation { producer: ProducerId(4_000), epoch: ProducerEpoch(2) };
+const NOW: TimestampMs = TimestampMs(1_700_000_000_000);
+
+/// A marker that decodes is encoded and decoded to the same again.
+pub(in crate::fuzz) fn run_marker(input: &[u8]) -> Verdict {
+    let Some(marker) = Marker::decode(input) else { return Verdict::Refused };
+    assert_eq!(Marker::decode(&marker.encode(NOW)), Some(marker), "it changes on the way");
+    Verdict::Accepted
+}
+
+/// One of a coordinator of this broker, and one as Kafka writes them.
+pub(in crate::fuzz) fn marker_seeds() -> Vec<Vec<u8>> {
+    let full = Marker {
+        producer: HOLDER.producer,
+        epoch: HOLDER.epoch,
+        commits: true,
+        coordinator_epoch: LeaderEpoch(7),
+        decided_at: Some(Offset(70)),
+        first: Some(Offset(1_000)),
+    };
+    let bare = Marker { commits: false, decided_at: None, first: None, ..full };
+    vec![full.encode(NOW).to_vec(), bare.encode(NOW).to_vec()]
+}
+
+samples! {
+    InitTransactionsRequest {
+        id: id(),
+        timeout_ms: 60_000,
+    }
+    ProduceInTransactionRequest {
+        id: id(),
+        partition: PARTITION,
+    }
+    CommitInTransactionRequest {
+        id: id(),
+        holder: HOLDER,
+        commit: commit(),
+    }
+    EndTransactionRequest {
+        id: id(),
+        holder: HOLDER,
+        commits: true,
+    }
+    AbortTransactionRequest {
+        id: id(),
+    }
+    TransactionResponse {
+        error: TransactionErrorCode::BatchRefused.number(),
+        message: Some("sequence 7 where 5 was due".to_owned()),
+        holder: HOLDER,
+        base_offset: Offset(1_000),
+    }
+    ListTransactionsRequest {
+        id: Some(id()),
+        only_open: true,
+    }
+    ListTransactionsResponse {
+        error: 0,
+        transactions: descriptions(),
+    }
+}
+
+impl Sample for AskTransaction {
+    fn sample() -> Self {
+        let wish = TransactionWish::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
+        Self { request: 8, partition: PARTITION, question: TransactionQuestion::About(id(), wish) }
+    }
+
+    fn least() -> Self {
+        let question = TransactionQuestion::List { only_open: false };
+        Self { request: 0, partition: PartitionId::default(), question }
+    }
+}
+
+impl Sample for TransactionAnswered {
+    fn sample() -> Self {
+        Self { request: 8, answer: TransactionAnswer::Described(descriptions()) }
+    }
+
+    fn least() -> Self {
+        Self { request: 0, answer: TransactionErrorCode::Busy.into() }
+    }
+}
+
+impl Sample for EnrolledCommit {
+    fn sample() -> Self {
+        let enrolled = CoordinatorPosition { epoch: LeaderEpoch(7), offset: Offset(70) };
+        Self { holder: HOLDER, enrolled, commit: commit() }
+    }
+
+    fn least() -> Self {
+        let commit = CommitOffsetsRequest::default();
+        Self { holder: Incarnation::default(), enrolled: CoordinatorPosition::NONE, commit }
+    }
+}
+
+fn id() -> String {
+    "a-transactional-producer".to_owned()
+}
+
+fn commit() -> CommitOffsetsRequest {
+    let from = GroupCaller { group: "billing-of-last-year".to_owned(), generation: 3, ..Default::default() };
+    let offset = GroupOffset { topic: "orders".to_owned(), offset: Offset(1_000), ..Default::default() };
+    CommitOffsetsRequest { from, offsets: vec![offset] }
+}
+
+fn topics() -> Vec<TransactionTopic> {
+    let partitions = vec![PartitionIndex(0), PARTITION.index];
+    vec![TransactionTopic { name: "payments-of-last-year".to_owned(), id: PARTITION.topic, partitions }]
+}
+
+fn descriptions() -> Vec<TransactionDescription> {
+    vec![TransactionDescription {
+        id: id(),
+        state: "PrepareCommit".to_owned(),
+        holder: HOLDER,
+        timeout_ms: 60_000,
+        started: NOW,
+        open_ms: Some(70),
+        topics: topics(),
+    }]
+}

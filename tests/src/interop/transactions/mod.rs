@@ -1,0 +1,182 @@
+//! Exactly once: each client that has transactions copies a topic, and Kafka Streams counts one, while nodes are killed, stopped and cut
+//! off, and they themselves are killed. What is committed of their output is their input: nothing lost, doubled or out of order.
+
+mod lane;
+mod tally;
+mod workers;
+
+use std::time::Duration;
+
+use self::lane::Lane;
+use self::workers::{KINDS, Kind};
+use super::Findings;
+use super::error::InteropError;
+use super::program::Programs;
+use crate::crash::clock::{Stopwatch, now_ms};
+use crate::crash::dice::Dice;
+use crate::failover::{Loss, Network, Nodes, OwnNetwork, WHOLE_WITHIN, obstacle, wait_for};
+use crate::skip::skip;
+
+/// Clients wait 30 s for a node that says nothing, a group for a member that was killed, and a virtual machine has to start.
+const GOES_ON_WITHIN: Duration = Duration::from_secs(120);
+/// How long a node is lost, in milliseconds: from less than an election takes to more than a group's session.
+const LOST_MS: [u64; 2] = [300, 8_000];
+
+/// Three nodes, and all who work with them.
+struct Trial<'a> {
+    nodes: &'a mut Nodes,
+    network: Option<Network>,
+    lanes: Vec<Lane<'a>>,
+    dice: Dice,
+}
+
+/// Lets things go wrong for that long. Without a `network`, this program is run once more in one, where this machine can make one.
+pub fn run(programs: &Programs, lasts: Duration, network: Option<Network>) -> Findings {
+    let mut findings = Findings::default();
+    let tried = install(programs).and_then(|kinds| {
+        if network.is_none() {
+            match obstacle() {
+                None => return run_within_network(programs, lasts),
+                Some(why) => skip("interop transactions, cut networks", &why),
+            }
+        }
+        run_on_nodes(programs, &kinds, lasts, network, &mut findings)
+    });
+    findings.take(tried);
+    findings
+}
+
+/// Those that are asked for and can be had. No registry is reached from a network of the run's own, so this comes first.
+fn install(programs: &Programs) -> Result<Vec<&'static Kind>, InteropError> {
+    let mut kinds = Vec::new();
+    for kind in KINDS.iter().filter(|kind| programs.libraries().any(|client| client.name == kind.client)) {
+        if programs.install_more("transactions", kind.package)? {
+            kinds.push(kind);
+        }
+    }
+    Ok(kinds)
+}
+
+/// What is found there is printed there.
+fn run_within_network(programs: &Programs, lasts: Duration) -> Result<(), InteropError> {
+    let clients = programs.libraries().map(|client| client.name).collect::<Vec<_>>().join(",");
+    if clients.is_empty() {
+        return Ok(());
+    }
+    let arguments = ["transactions", "--seconds", &lasts.as_secs().to_string(), "--clients", &clients];
+    let ended = OwnNetwork::make().and_then(|network| network.run_within(arguments.iter()));
+    let status = ended.map_err(InteropError::io("running in a network of its own"))?;
+    if status.success() { Ok(()) } else { Err(InteropError::Wrong(format!("transactions: {status}"))) }
+}
+
+fn run_on_nodes(
+    programs: &Programs,
+    kinds: &[&'static Kind],
+    lasts: Duration,
+    network: Option<Network>,
+    findings: &mut Findings,
+) -> Result<(), InteropError> {
+    let mut nodes =
+        Nodes::new(network.clone()).map_err(InteropError::io("making a place for three nodes"))?;
+    nodes.start_all().map_err(InteropError::io("starting three nodes"))?;
+    nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let lanes = kinds.iter().map(|kind| Lane::start(programs, kind, &nodes)).collect::<Result<_, _>>();
+    let tried = lanes.and_then(|lanes| {
+        let dice = Dice::new(now_ms().cast_unsigned(), 0);
+        Trial { nodes: &mut nodes, network, lanes, dice }.run(lasts, findings)
+    });
+    findings.take(tried);
+    findings.take(nodes.look_for_panics().map_err(Into::into));
+    if !findings.complaints.is_empty() {
+        let logs = nodes.keep_logs().map_err(InteropError::io("keeping what the nodes said"))?;
+        eprintln!("what the nodes said: {}", logs.display());
+    }
+    Ok(())
+}
+
+impl Trial<'_> {
+    fn run(mut self, lasts: Duration, findings: &mut Findings) -> Result<(), InteropError> {
+        self.wait_until_going_on("the start")?;
+        let mut losses = vec![(Loss::Killed, 0), (Loss::Stopped, 0)];
+        losses.extend(self.network.iter().map(|_| (Loss::Cut, 0)));
+        let since = Stopwatch::start();
+        for round in (0..).take_while(|_| since.left_of(lasts).is_some()) {
+            let place = round % losses.len();
+            let (loss, times) = &mut losses[place];
+            *times += 1;
+            self.lose(*loss, round)?;
+        }
+        let losses: Vec<String> =
+            losses.iter().map(|(loss, times)| format!("{times} {}", name(*loss))).collect();
+        findings.facts.push(format!("transactions: nodes in {:.0?}: {}", since.elapsed(), losses.join(", ")));
+
+        self.lanes.iter_mut().for_each(Lane::end_input);
+        while !self.lanes.iter().all(Lane::is_through) {
+            self.wait_until_going_on("the end of its input")?;
+        }
+        for lane in self.lanes {
+            findings.note(lane.finish());
+        }
+        Ok(())
+    }
+
+    /// Loses a node for a while, and meanwhile a worker, which is of each kind in turn.
+    fn lose(&mut self, loss: Loss, round: usize) -> Result<(), InteropError> {
+        let node = self.dice.between(0, 2) as usize;
+        let lost = match loss {
+            Loss::Killed => self.nodes.kill(node),
+            Loss::Stopped => self.nodes.stop(node),
+            Loss::Cut => self.network.iter().try_for_each(|network| network.isolate(node)),
+        };
+        lost.map_err(InteropError::io("losing a node"))?;
+        let half = self.dice.milliseconds(LOST_MS[0], LOST_MS[1]) / 2;
+        self.work_until(half, |_| false)?;
+        if let Some(lane) = round.checked_rem(self.lanes.len()) {
+            self.lanes[lane].kill_worker()?;
+        }
+        self.work_until(half, |_| false)?;
+        let back = match loss {
+            Loss::Killed => self.nodes.start(node),
+            Loss::Stopped => self.nodes.go_on(node),
+            Loss::Cut => self.network.iter().try_for_each(Network::heal),
+        };
+        back.map_err(InteropError::io("bringing a node back"))?;
+        self.nodes.wait_until_whole(WHOLE_WITHIN)?;
+        self.wait_until_going_on(&format!("node {} was {} for {:.1?}", node + 1, name(loss), 2 * half))
+    }
+
+    /// Waits until each has committed more than it had, or all there is.
+    fn wait_until_going_on(&mut self, since: &str) -> Result<(), InteropError> {
+        self.lanes.iter_mut().try_for_each(Lane::tend)?;
+        let before: Vec<usize> = self.lanes.iter().map(Lane::seen).collect();
+        let stuck = |lanes: &[Lane<'_>]| {
+            lanes.iter().zip(&before).position(|(lane, &before)| lane.seen() == before && !lane.is_through())
+        };
+        self.work_until(GOES_ON_WITHIN, |lanes| stuck(lanes).is_none())?;
+        stuck(&self.lanes).map_or(Ok(()), |place| {
+            Err(self.lanes[place].wrong(&format!("stands still {GOES_ON_WITHIN:?} after {since}")))
+        })
+    }
+
+    /// Keeps all at work until it is done, or for that long.
+    fn work_until(
+        &mut self,
+        limit: Duration,
+        is_done: impl Fn(&[Lane<'_>]) -> bool,
+    ) -> Result<(), InteropError> {
+        let mut tended = Ok(());
+        wait_for(limit, || {
+            tended = self.lanes.iter_mut().try_for_each(Lane::tend);
+            tended.is_err() || is_done(&self.lanes)
+        });
+        tended
+    }
+}
+
+const fn name(loss: Loss) -> &'static str {
+    match loss {
+        Loss::Killed => "killed",
+        Loss::Stopped => "stopped",
+        Loss::Cut => "cut off",
+    }
+}

@@ -1,0 +1,131 @@
+//! What copies of partitions know of transactions: watched behind every turn, and compared in the end.
+
+use std::collections::BTreeMap;
+
+use ringmain::groups::OFFSETS_TOPIC;
+use ringmain_shard::partition::Partition;
+use ringmain_wire::batch::{BatchHeader, Marker};
+use ringmain_wire::ids::{Offset, PartitionId};
+
+use super::super::{Step, World, judge};
+use super::ledger::Ledger;
+use super::readers::tags_of;
+use super::{TOPIC, Transactions, broken};
+
+/// What each was last seen with, by node.
+#[derive(Debug, Default)]
+pub(super) struct Copies(BTreeMap<(usize, PartitionId), Seen>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Seen {
+    /// Of its node.
+    start: u64,
+    high_watermark: Offset,
+    stable_end: Offset,
+}
+
+impl World {
+    /// Looks at the copies that a shard has after its turn, before anybody hears of that.
+    pub(in super::super) fn watch_transactions(&mut self, node: usize, place: usize) -> Step {
+        let Transactions { topic: Some(topic), ledger, copies: Copies(copies), .. } = &mut self.transactions
+        else {
+            return Ok(());
+        };
+        let start = self.nodes[node].start;
+        for copy in self.nodes[node].shards[place].host.inner().store().partitions() {
+            let id = copy.id();
+            if copy.is_damaged() {
+                copies.remove(&(node, id));
+                continue;
+            }
+            let seen = Seen { start, high_watermark: copy.high_watermark(), stable_end: copy.stable_end() };
+            let before = copies.insert((node, id), seen);
+            if before == Some(seen) {
+                continue;
+            }
+            // Whether its high watermark may fall is judged elsewhere.
+            let before =
+                before.filter(|before| before.start == start && before.high_watermark <= seen.high_watermark);
+            let wrong = |what: String| Err(broken(format!("node {}, {id}: {seen:?} {what}", node + 1)));
+            if before.is_some_and(|before| seen.stable_end < before.stable_end) {
+                return wrong(format!("follows {before:?}"));
+            }
+            if id.topic == *topic {
+                note_committed(ledger, copy)?;
+                let from = before.map_or(Offset::ZERO, |before| before.stable_end).max(copy.log_start());
+                let stable = from.min(seen.stable_end)..seen.stable_end;
+                if let Some(open) = ledger.first_undecided(id.index.get(), stable, seen.high_watermark) {
+                    return wrong(format!(
+                        "although the record at {open} has no marker below the high watermark"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Those that take markers.
+    fn partitions_with_transactions(&self) -> impl Iterator<Item = PartitionId> {
+        let topics = [TOPIC, OFFSETS_TOPIC].into_iter().filter_map(|name| self.topic_named(name));
+        topics.flat_map(|topic| topic.partition_ids())
+    }
+
+    /// A copy that holds readers back.
+    pub(super) fn what_is_unstable(&self) -> Option<String> {
+        let mut copies = self.partitions_with_transactions().flat_map(|id| judge::copies_of(&self.nodes, id));
+        let (node, copy) = copies.find(|(_, copy)| copy.stable_end() < copy.end())?;
+        let open: Vec<_> = copy.transactions().open().collect();
+        Some(format!(
+            "{} on node {} is stable to {} of {}, with {open:?}",
+            copy.id(),
+            node + 1,
+            copy.stable_end(),
+            copy.end()
+        ))
+    }
+
+    /// All copies have the same batches: none has a transaction open, and all know the same aborted ones. Then the auditor begins.
+    pub(in super::super) fn compare_transactions(&mut self) -> Step {
+        let Some(topic) = self.transactions.topic else { return Ok(()) };
+        for id in self.partitions_with_transactions() {
+            let copies = || judge::copies_of(&self.nodes, id);
+            let start = copies().map(|(_, copy)| copy.log_start()).max().unwrap_or_default();
+            let mut expected =
+                (id.topic == topic).then(|| self.transactions.ledger.aborted_from(id.index.get(), start));
+            for (node, copy) in copies() {
+                let open: Vec<_> = copy.transactions().open().collect();
+                let aborted: Vec<_> = copy.transactions().aborted_within(start..copy.end()).collect();
+                let expected = expected.get_or_insert_with(|| aborted.clone());
+                if !open.is_empty() || aborted != *expected {
+                    let node = node + 1;
+                    return Err(broken(format!(
+                        "from {start} on, {id} on node {node} has {open:?} open and {aborted:?} aborted, not {expected:?}"
+                    )));
+                }
+            }
+        }
+        self.begin_audit();
+        Ok(())
+    }
+}
+
+/// Tells the ledger what a copy is the first to commit.
+fn note_committed(ledger: &mut Ledger, copy: &Partition) -> Step {
+    let partition = copy.id().index.get();
+    let batches = copy.tail().from(ledger.end_of(partition));
+    for batch in batches.take_while(|batch| batch.next_offset <= copy.high_watermark()) {
+        assert_eq!(batch.base_offset, ledger.end_of(partition), "what is committed first is in memory");
+        let header = BatchHeader::parse(&batch.bytes).expect("it was appended");
+        if header.is_control() {
+            Marker::decode(&batch.bytes)
+                .iter()
+                .try_for_each(|marker| ledger.handle_marker(partition, batch.base_offset, marker))?;
+        } else if header.records > 0 {
+            tags_of(&batch.bytes)
+                .into_iter()
+                .try_for_each(|(offset, tag)| ledger.handle_record(partition, offset, tag))?;
+        }
+        ledger.set_end(partition, batch.next_offset);
+    }
+    Ok(())
+}

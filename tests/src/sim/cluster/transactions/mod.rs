@@ -1,0 +1,219 @@
+//! Transactions in a cluster while things go wrong: producers write records to several partitions of a topic of their own together with
+//! offsets of a group, and readers ask any node for what is committed.
+//!
+//! Reading order: this file (how a run begins and ends), `producers`, `readers`, `calls` (how a question gets to a node, late or twice),
+//! `native` and `kafka` (its bytes). `ledger` knows what each transaction has come to, and judges all that is heard of it; `copies`
+//! tells it what partitions commit, and watches their last stable offsets.
+
+mod calls;
+mod copies;
+mod kafka;
+mod ledger;
+mod native;
+mod producers;
+mod readers;
+
+use ringmain::groups::OFFSETS_TOPIC;
+use ringmain::host::mail::Mail;
+use ringmain::metadata::catalog::Topic;
+use ringmain::metadata::controller::Command;
+use ringmain::transactions::TRANSACTIONS_TOPIC;
+use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
+
+use calls::{Ask, Call, Caller, Calls, Dialect, Holder};
+use copies::Copies;
+use ledger::Ledger;
+use producers::Producer;
+use readers::Readers;
+
+pub(super) use calls::{KAFKA_PORT, is_call};
+
+use super::node::SHARD_PORT;
+use super::plan::Plan;
+use super::{SimEvent, Step, World};
+use crate::sim::checker::Violation;
+use crate::sim::random::Random;
+use crate::sim::{MILLISECOND, SECOND};
+
+/// The topic that transactions write to.
+const TOPIC: &str = "payments";
+/// What runs have to meet.
+pub(super) const WANTED: [&str; 11] = [
+    "operator aborts",
+    "transaction committed",
+    "transaction aborted",
+    "transaction left open",
+    "transaction committed without its producer's knowledge",
+    "producer replaced",
+    "zombie fenced",
+    "request sent again late",
+    "committed records read",
+    "aborted records passed over",
+    "stable offsets read",
+];
+
+/// What the transactions of one run are like.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Habits {
+    partitions: u32,
+    /// Of each of the broker's own topics.
+    internal_partitions: u32,
+    /// Producers at first.
+    producers: usize,
+    /// The longest pause of a producer.
+    pause_max: u64,
+    /// Of so many in a thousand requests a copy comes late.
+    echoes: u64,
+    /// All speak Kafka's older protocol, and let any request come late. That tears transactions, whatever the broker does.
+    is_careless: bool,
+}
+
+/// Something that is to happen about transactions.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Happening {
+    /// It is looked whether the topics are there.
+    Prepare,
+    /// A question leaves.
+    Leave { call: u64 },
+    /// It is answered, or given up.
+    Return { call: u64 },
+}
+
+/// All about the transactions of one run.
+#[derive(Debug, Default)]
+pub(super) struct Transactions {
+    habits: Habits,
+    /// Once all topics are there.
+    topic: Option<TopicId>,
+    calls: Calls,
+    producers: Vec<Producer>,
+    /// Transactional ids have the numbers from 1 to this one.
+    ids: usize,
+    readers: Readers,
+    ledger: Ledger,
+    copies: Copies,
+}
+
+impl Plan {
+    /// There are transactions in this run, and little else.
+    pub(super) fn let_transact(&mut self, random: &mut Random, is_careless: bool) {
+        self.transactions = Some(Habits {
+            partitions: random.between(2, 3) as u32,
+            internal_partitions: random.between(1, 2) as u32,
+            producers: random.between(2, 3) as usize,
+            pause_max: *random.pick(&[20 * MILLISECOND, 80 * MILLISECOND, 250 * MILLISECOND]),
+            echoes: *random.pick(&[0, 50, 300]),
+            is_careless,
+        });
+        (self.partitions, self.wish_gap_max, self.topics_pass) = (1, 400 * MILLISECOND, false);
+        self.shards[0] = self.shards[0].max(2);
+    }
+}
+
+fn id_name(id: usize) -> String {
+    format!("copier-{id}")
+}
+
+/// The group whose offsets the holders of a transactional id commit.
+fn group_name(id: usize) -> String {
+    format!("group-{id}")
+}
+
+fn broken(what: String) -> Violation {
+    Violation { invariant: "transactions", what }
+}
+
+impl World {
+    pub(super) fn begin_transactions(&mut self) {
+        if let Some(habits) = self.plan.transactions {
+            self.transactions.habits = habits;
+            self.after(2 * SECOND, SimEvent::Transact(Happening::Prepare));
+        }
+    }
+
+    pub(super) fn transact(&mut self, happening: Happening) -> Step {
+        match happening {
+            Happening::Prepare => self.prepare_transactions(),
+            Happening::Leave { call } => self.let_leave(call),
+            Happening::Return { call } => return self.let_return(call),
+        }
+        Ok(())
+    }
+
+    /// Asks for the topics that are missing; when none is, producers and readers begin.
+    fn prepare_transactions(&mut self) {
+        let needs = [
+            (TOPIC, Ask::CreateTopic),
+            (TRANSACTIONS_TOPIC, Ask::Init { id: 0, timeout_ms: 1_000, held: None }),
+            (OFFSETS_TOPIC, Ask::Offsets { by: Holder::default(), transaction: 0 }),
+        ];
+        let missing: Vec<Ask> = needs
+            .into_iter()
+            .filter(|(name, _)| self.topic_named(name).is_none())
+            .map(|(_, ask)| ask)
+            .collect();
+        if let Some(id) = self.topic_named(TOPIC).map(|topic| topic.id).filter(|_| missing.is_empty()) {
+            self.transactions.topic = Some(id);
+            self.agreement.set_apart(id);
+            (0..self.transactions.habits.producers).for_each(|_| self.add_producer(None));
+            return self.begin_reading();
+        }
+        // A second shard asks the first by mail: see `lessen_partitions`.
+        let second =
+            self.nodes.iter().position(|node| node.shards.len() > 1).map(|node| (node, SHARD_PORT + 1));
+        for ask in missing {
+            self.call(0, Call { at: second, ..Call::new(Caller::Nobody, Dialect::Native, ask) });
+        }
+        self.after(100 * MILLISECOND, SimEvent::Transact(Happening::Prepare));
+    }
+
+    /// The broker's own topics have 50 partitions each, which take most of the time of a run, and no client can create them. So the
+    /// number is changed where one shard asks another for them. They keep it in the few runs that begin with one shard on every node.
+    pub(super) fn lessen_partitions(&self, mail: &mut Mail) {
+        if let (Some(habits), Mail::Command { command: Command::Create(topic), .. }) =
+            (self.plan.transactions, mail)
+            && [TRANSACTIONS_TOPIC, OFFSETS_TOPIC].contains(&topic.name.as_str())
+        {
+            topic.partitions = habits.internal_partitions;
+        }
+    }
+
+    /// As any node knows it.
+    fn topic_named(&self, name: &str) -> Option<&Topic> {
+        let mut first_shards = self.nodes.iter().filter_map(|node| node.shards.first());
+        first_shards.find_map(|shard| shard.host.inner().catalog().by_name(name))
+    }
+
+    /// What has yet to happen when the faults are over.
+    pub(super) fn what_transactions_lack(&self) -> Option<String> {
+        self.plan.transactions?;
+        if self.transactions.topic.is_none() {
+            return Some("there are no topics for transactions".to_owned());
+        }
+        self.what_producers_lack().or_else(|| self.what_is_unstable()).or_else(|| self.what_readers_lack())
+    }
+
+    /// All has come to rest, and was read.
+    pub(super) fn judge_transactions(&mut self) -> Step {
+        if self.plan.transactions.is_none() {
+            return Ok(());
+        }
+        let unknown = self.transactions.ledger.judge_whole()?;
+        (0..unknown).for_each(|_| self.count("transaction committed without its producer's knowledge"));
+        Ok(())
+    }
+
+    /// Takes note of something that happens too often for the story.
+    fn count(&mut self, what: &'static str) {
+        *self.met.entry(what).or_default() += 1;
+    }
+}
+
+impl Transactions {
+    fn partition(&self, index: u32) -> PartitionId {
+        PartitionId::new(
+            self.topic.expect("nobody writes or reads before it is there"),
+            PartitionIndex(index),
+        )
+    }
+}

@@ -1,0 +1,161 @@
+//! Questions and answers in the native protocol.
+
+use bytes::{Bytes, BytesMut};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
+use ringmain_wire::native::errors::{Blame, ErrorCode};
+use ringmain_wire::native::frame::{self, Api, Body, Frame, PROTOCOL_VERSION};
+use ringmain_wire::native::groups::{
+    CommitOffsetsRequest, CommittedOffsetsRequest, CommittedOffsetsResponse, GroupCaller, GroupOffset,
+    GroupPartition, GroupResults,
+};
+use ringmain_wire::native::messages::{
+    ConfigEntry, CreateTopicRequest, ErrorBody, FetchPart, FetchRequest, FetchResponse, HelloRequest,
+};
+use ringmain_wire::native::transactions::{
+    AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
+    ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
+    TransactionErrorCode as Code, TransactionResponse,
+};
+
+use super::calls::{Ask, Reply};
+use super::readers::{OFFSETS_IN, WAIT_MS};
+use super::{TOPIC, Transactions, group_name, id_name};
+
+fn framed(api: Api, body: &impl Body) -> Bytes {
+    frame::encode(api.number(), false, 0, 0, body, 0)
+}
+
+/// What a connection begins with.
+pub(super) fn hello() -> Bytes {
+    let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+    framed(Api::Hello, &HelloRequest { version_min, version_max, ..HelloRequest::default() })
+}
+
+pub(super) fn request(ask: &Ask, all: &Transactions, retention_bytes: Option<u64>) -> Vec<Bytes> {
+    vec![match *ask {
+        Ask::CreateTopic => {
+            let entry =
+                |bytes: u64| ConfigEntry { key: "retention.bytes".to_owned(), value: bytes.to_string() };
+            let configs = retention_bytes.map(entry).into_iter().collect();
+            let request =
+                CreateTopicRequest { configs, ..CreateTopicRequest::new(TOPIC, all.habits.partitions) };
+            framed(Api::CreateTopic, &request)
+        }
+        Ask::Abort { id } => framed(Api::AbortTransaction, &AbortTransactionRequest { id: id_name(id) }),
+        Ask::Init { id, timeout_ms, .. } => {
+            framed(Api::InitTransactions, &InitTransactionsRequest { id: id_name(id), timeout_ms })
+        }
+        Ask::Enrol { .. } | Ask::EnrolGroup { .. } => unreachable!("the broker enrols for native clients"),
+        Ask::Produce { by, partition, ref batch, .. } => {
+            let request =
+                ProduceInTransactionRequest { id: id_name(by.id), partition: all.partition(partition) };
+            let head =
+                frame::encode(Api::ProduceInTransaction.number(), false, 0, 0, &request, batch.len() as u32);
+            return vec![head, batch.clone()];
+        }
+        Ask::Offsets { by, transaction } => {
+            let offset = |partition| GroupOffset {
+                topic: TOPIC.to_owned(),
+                partition: PartitionIndex(partition),
+                offset: Offset(transaction.into()),
+                leader_epoch: LeaderEpoch(-1),
+                ..GroupOffset::default()
+            };
+            let from = GroupCaller { group: group_name(by.id), generation: -1, ..GroupCaller::default() };
+            let commit = CommitOffsetsRequest { from, offsets: OFFSETS_IN.map(offset).into() };
+            let request = CommitInTransactionRequest { id: id_name(by.id), holder: by.incarnation, commit };
+            framed(Api::CommitInTransaction, &request)
+        }
+        Ask::End { by, commits, .. } => framed(
+            Api::EndTransaction,
+            &EndTransactionRequest { id: id_name(by.id), holder: by.incarnation, commits },
+        ),
+        Ask::Fetch { partition, offset, bytes_max } => {
+            let id = all.partition(partition);
+            let part = FetchPart {
+                topic: id.topic,
+                partition: id.index,
+                offset,
+                bytes_max,
+                leader_epoch: LeaderEpoch(-1),
+            };
+            framed(
+                Api::Fetch,
+                &FetchRequest { wait_ms_max: WAIT_MS, bytes_min: 1, bytes_max, parts: vec![part] },
+            )
+        }
+        Ask::Committed { id } => {
+            let partition =
+                |index| GroupPartition { topic: TOPIC.to_owned(), partition: PartitionIndex(index) };
+            let partitions = Some(OFFSETS_IN.map(partition).into());
+            framed(Api::CommittedOffsets, &CommittedOffsetsRequest { group: group_name(id), partitions })
+        }
+        Ask::Open => framed(Api::ListTransactions, &ListTransactionsRequest { id: None, only_open: true }),
+    }]
+}
+
+/// The next whole answer but that to a hello.
+pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
+    loop {
+        let (frame, length) = split(received)?;
+        let is_hello = frame.header.api == Api::Hello.number();
+        let answer = received.split_to(length);
+        if !is_hello {
+            return Some(answer);
+        }
+    }
+}
+
+fn split(bytes: &[u8]) -> Option<(Frame<'_>, usize)> {
+    frame::split(bytes, u32::MAX).expect("nodes say what can be read")
+}
+
+fn body<T: Body>(frame: &Frame<'_>) -> T {
+    frame::decode(frame.body).expect("nodes say what can be read")
+}
+
+pub(super) fn reply(ask: &Ask, answer: &[u8]) -> Reply {
+    let (frame, _) = split(answer).expect("it is whole");
+    if frame.header.error != 0 {
+        let is_passing =
+            ErrorCode::from_number(frame.header.error).is_some_and(|code| code.blame() == Blame::Retry);
+        return if is_passing { Reply::Again } else { Reply::Refused(body::<ErrorBody>(&frame).message) };
+    }
+    match ask {
+        Ask::CreateTopic | Ask::Abort { .. } | Ask::Enrol { .. } | Ask::EnrolGroup { .. } => Reply::Done,
+        Ask::Init { .. } | Ask::End { .. } | Ask::Produce { .. } => {
+            let TransactionResponse { error, message, holder, base_offset } = body(&frame);
+            let is_batch = matches!(ask, Ask::Produce { .. });
+            refusal(error, message).unwrap_or(if is_batch {
+                Reply::Stored(base_offset)
+            } else {
+                Reply::Holder(holder)
+            })
+        }
+        Ask::Offsets { .. } => {
+            let GroupResults { error, results } = body(&frame);
+            [error].into_iter().chain(results).find_map(|code| refusal(code, None)).unwrap_or(Reply::Done)
+        }
+        Ask::Fetch { .. } => match body::<FetchResponse>(&frame).parts[0].error {
+            0 => Reply::Batches(frame.payload.to_vec(), Vec::new()),
+            _ => Reply::Again,
+        },
+        Ask::Committed { .. } => {
+            let CommittedOffsetsResponse { error, offsets } = body(&frame);
+            refusal(error, None).unwrap_or(Reply::Offsets(offsets.iter().map(|found| found.offset).collect()))
+        }
+        Ask::Open => {
+            let ListTransactionsResponse { error, transactions } = body(&frame);
+            refusal(error, None).unwrap_or(if transactions.is_empty() { Reply::Done } else { Reply::Again })
+        }
+    }
+}
+
+fn refusal(number: u16, message: Option<String>) -> Option<Reply> {
+    (number != 0).then(|| match Code::from_number(number) {
+        Some(Code::Fenced) => Reply::Fenced,
+        // A node that has come back empty has yet to hear of the topic.
+        Some(code) if code.may_pass() || code == Code::UnknownPartition => Reply::Again,
+        code => Reply::Refused(format!("{number}, {code:?}, {message:?}")),
+    })
+}

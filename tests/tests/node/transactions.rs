@@ -1,0 +1,218 @@
+//! Transactions of the native client on whole nodes.
+
+use std::time::Duration;
+
+use ringmain_client::blocking::{Client, Transaction, TransactionalProducer};
+use ringmain_client::{
+    ClientConfig, ClientError, ErrorCode, GroupConfig, Offset, PartitionIndex, ProduceRecord, ProducerConfig,
+    Start, TransactionErrorCode as Code,
+};
+
+use super::cluster::{Cluster, create, read, wait};
+use super::{client_of, directory, start_node};
+
+const ID: &str = "billing-1";
+/// Not over while a test runs.
+const LONG: Duration = Duration::from_secs(600);
+
+fn producer(client: &Client, timeout: Duration) -> TransactionalProducer {
+    client.transactional_producer(ID, timeout, ProducerConfig::default()).unwrap()
+}
+
+/// A transaction of which that value is stored in the first `partitions` of `out`.
+fn stored<'a>(producer: &'a mut TransactionalProducer, partitions: u32, value: &str) -> Transaction<'a> {
+    let mut transaction = producer.begin().unwrap();
+    for index in (0..partitions).map(PartitionIndex) {
+        transaction.send("out", &ProduceRecord::new(value).partition(index)).unwrap();
+    }
+    transaction.flush().unwrap();
+    transaction
+}
+
+fn values(client: &Client, partition: u32, count: usize) -> Vec<String> {
+    read(client, "out", partition, count).into_iter().map(|(_, value)| value).collect()
+}
+
+fn post(client: &Client, topic: &str, value: &str) {
+    let producer = client.producer(ProducerConfig::default());
+    producer.post(topic, &ProduceRecord::new(value).partition(PartitionIndex(0))).unwrap();
+    producer.close().unwrap();
+}
+
+fn end(client: &Client) -> Offset {
+    client.offset_of("out", PartitionIndex(0), Start::End).unwrap()
+}
+
+fn code(outcome: Result<(), ClientError>) -> Code {
+    match outcome {
+        Err(ClientError::Transaction { code, .. }) => code,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Runs a test on a node with the topic `out`.
+fn on_a_node(test: impl FnOnce(&Client, &str)) {
+    let directory = directory();
+    let node = start_node(directory.path(), 2);
+    let client = client_of(&node);
+    create(&client, "out", 2, 1);
+    test(&client, &node.native().to_string());
+    drop(client);
+    node.stop().unwrap();
+}
+
+#[test]
+fn only_what_is_committed_is_read() {
+    on_a_node(|client, _| {
+        // Many batches, and little room for them.
+        let config = ProducerConfig {
+            batch_bytes: 1_000,
+            buffer_bytes_max: 5_000,
+            record_bytes_max: 100,
+            ..ProducerConfig::default()
+        };
+        let mut producer = client.transactional_producer(ID, LONG, config).unwrap();
+        stored(&mut producer, 2, "aborted").abort().unwrap();
+        drop(stored(&mut producer, 2, "dropped"));
+        let mut failed = stored(&mut producer, 2, "failed");
+        let refused = failed.send("out", &ProduceRecord::new(&[0_u8; 101])).unwrap_err();
+        assert_eq!(refused.code(), ErrorCode::MessageTooLarge);
+        assert_eq!(failed.commit(), Err(refused));
+        producer.begin().unwrap().commit().unwrap();
+
+        let numbers: Vec<String> = (0..200).map(|number| number.to_string()).collect();
+        let mut transaction = producer.begin().unwrap();
+        for number in &numbers {
+            for index in [0, 1].map(PartitionIndex) {
+                transaction.send("out", &ProduceRecord::new(number).partition(index)).unwrap();
+            }
+        }
+        transaction.commit().unwrap();
+        assert_eq!(values(client, 0, 200), numbers);
+        assert_eq!(values(client, 1, 200), numbers);
+    });
+}
+
+#[test]
+fn an_open_transaction_holds_readers_back_until_an_operator_aborts_it() {
+    on_a_node(|client, _| {
+        let mut producer = producer(client, LONG);
+        let open = stored(&mut producer, 1, "open");
+        post(client, "out", "behind");
+        assert_eq!(end(client), Offset(0));
+        let described = client.describe_transaction(ID).unwrap();
+        assert_eq!((&*described.state, &*described.topics[0].name), ("Ongoing", "out"));
+        assert_eq!(client.list_transactions(true).unwrap().len(), 1);
+
+        client.abort_transaction(ID).unwrap();
+        assert_eq!(values(client, 0, 1), ["behind"]);
+        assert_eq!(code(open.commit()), Code::Fenced);
+        wait(|| client.list_transactions(true).unwrap(), Vec::is_empty);
+        assert_eq!(code(client.abort_transaction(ID)), Code::InvalidState);
+        assert_eq!(code(client.abort_transaction("nobody")), Code::UnknownId);
+    });
+}
+
+#[test]
+fn a_producer_ends_when_its_id_is_taken_and_goes_on_after_a_time_out() {
+    on_a_node(|client, _| {
+        let mut first = producer(client, LONG);
+        let open = stored(&mut first, 1, "fenced");
+        let mut second = producer(client, Duration::from_millis(300));
+        assert_eq!(code(open.commit()), Code::Fenced);
+        assert_eq!(code(first.begin().map(drop)), Code::Fenced);
+
+        let mut late = second.begin().unwrap();
+        late.send("out", &ProduceRecord::new("late").partition(PartitionIndex(0))).unwrap();
+        wait(|| client.describe_transaction(ID).unwrap().state, |state| state == "CompleteAbort");
+        assert_eq!(code(late.commit()), Code::Fenced);
+        // On a busy host the next ones may be late, too.
+        let mut in_time = || {
+            let mut transaction = second.begin().unwrap();
+            transaction.send("out", &ProduceRecord::new("in time").partition(PartitionIndex(0))).unwrap();
+            transaction.commit()
+        };
+        wait(&mut in_time, Result::is_ok).unwrap();
+        assert_eq!(values(client, 0, 1), ["in time"]);
+    });
+}
+
+#[test]
+fn offsets_count_with_their_transaction_and_a_group_passes_markers() {
+    on_a_node(|client, address| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let asker =
+            runtime.block_on(ringmain_client::Client::connect(address, ClientConfig::default())).unwrap();
+        let committed = |group: &str| {
+            let offsets = runtime.block_on(asker.committed_offsets(group)).unwrap();
+            offsets.iter().map(|offset| offset.offset.get()).sum::<i64>()
+        };
+        create(client, "in", 1, 1);
+        post(client, "in", "order");
+        let mut producer = producer(client, LONG);
+        for commits in [false, true] {
+            let mut member =
+                client.subscribe("billing", &["in"], GroupConfig::default().commit_by_hand()).unwrap();
+            assert_eq!(member.next_record().unwrap().offset, Offset(0));
+            let mut transaction = stored(&mut producer, 1, &commits.to_string());
+            transaction.commit_consumed(&member).unwrap();
+            if commits { transaction.commit() } else { transaction.abort() }.unwrap();
+            member.leave().unwrap();
+            wait(|| client.list_transactions(true).unwrap(), Vec::is_empty);
+            assert_eq!(committed("billing"), i64::from(commits));
+        }
+
+        let config = GroupConfig::default().commit_every(Duration::from_millis(20));
+        let mut member = runtime.block_on(asker.subscribe("mail", &["out"], config)).unwrap();
+        let record = runtime.block_on(member.next_record()).unwrap();
+        assert_eq!(record.value.as_deref(), Some(&b"true"[..]));
+        let look = || {
+            let more = async { tokio::time::timeout(Duration::from_millis(20), member.next_record()).await };
+            assert!(runtime.block_on(more).is_err(), "there is no other record");
+            committed("mail")
+        };
+        wait(look, |&sum| sum == end(client).get());
+    });
+}
+
+#[test]
+fn a_transaction_stays_open_over_a_restart() {
+    let directory = directory();
+    let node = start_node(directory.path(), 2);
+    let client = client_of(&node);
+    create(&client, "out", 2, 1);
+    let mut before = producer(&client, LONG);
+    stored(&mut before, 2, "committed").commit().unwrap();
+    let open = stored(&mut before, 2, "open");
+    node.stop().unwrap();
+    // As in a crash: nobody is told.
+    std::mem::forget(open);
+    drop((before, client));
+
+    let node = start_node(directory.path(), 1);
+    let client = client_of(&node);
+    assert_eq!(client.describe_transaction(ID).unwrap().state, "Ongoing");
+    assert_eq!(end(&client), Offset(2));
+    stored(&mut producer(&client, LONG), 2, "next").commit().unwrap();
+    for partition in 0..2 {
+        assert_eq!(values(&client, partition, 2), ["committed", "next"]);
+    }
+    drop(client);
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_transaction_is_committed_though_one_of_three_nodes_stops() {
+    let mut cluster = Cluster::start();
+    let client = cluster.client(0);
+    create(&client, "out", 3, 3);
+    let mut producer = producer(&client, LONG);
+    let open = stored(&mut producer, 3, "before");
+    cluster.stop_node(1);
+    open.commit().unwrap();
+    stored(&mut producer, 3, "aborted").abort().unwrap();
+    stored(&mut producer, 3, "after").commit().unwrap();
+    for partition in 0..3 {
+        assert_eq!(values(&cluster.client(2), partition, 2), ["before", "after"]);
+    }
+}
