@@ -7,6 +7,7 @@ use ringmain_shard::store::Store;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 
 use super::Step;
+use super::voters::VoterChanges;
 use crate::sim::checker::Violation;
 
 /// So many records are many: as a part of a log that is cut off, or that a copy lacks.
@@ -23,6 +24,7 @@ pub(super) struct Agreement {
     leaving: BTreeSet<TopicId>,
     /// Another topic that lets records go.
     apart: Option<TopicId>,
+    voters: VoterChanges,
 }
 
 /// What was committed of a partition, by whichever node.
@@ -67,6 +69,8 @@ pub(super) enum Met {
     LeaderWhileFilling,
     /// A leader has stepped down, and somebody waits for records that it has not committed.
     StepDownWithWaiting,
+    /// A leader has changed the voters.
+    OtherVoters,
 }
 
 impl Met {
@@ -79,6 +83,7 @@ impl Met {
             Self::Anew => "copy begun anew",
             Self::LeaderWhileFilling => "leader elected while a copy is filled",
             Self::StepDownWithWaiting => "leader steps down while producers wait",
+            Self::OtherVoters => "voters changed",
         }
     }
 }
@@ -91,11 +96,19 @@ impl Agreement {
         reigns.filter(|reign| reign.node == node).for_each(|reign| reign.is_over = true);
     }
 
-    /// Copies that have left a node: the next one there begins with nothing. Says whether there are any.
-    pub(super) fn forget_copies(&mut self, node: usize, is_gone: impl Fn(PartitionId) -> bool) -> bool {
-        let (before, leaving) = (self.copies.len(), &self.leaving);
-        self.copies.retain(|&(of, id), _| of != node || !is_gone(id) || leaving.contains(&id.topic));
-        self.copies.len() < before
+    /// Copies that have left a node: the next one there begins with nothing. Says which they are.
+    pub(super) fn forget_copies(
+        &mut self,
+        node: usize,
+        is_gone: impl Fn(PartitionId) -> bool,
+    ) -> Vec<PartitionId> {
+        let (mut gone, leaving) = (Vec::new(), &self.leaving);
+        self.copies.retain(|&(of, id), _| {
+            let has_left = of == node && is_gone(id) && !leaving.contains(&id.topic);
+            gone.extend(has_left.then_some(id));
+            !has_left
+        });
+        gone
     }
 
     /// A topic is about to be deleted. A node that learns that late may begin it anew before.
@@ -128,6 +141,9 @@ impl Agreement {
         for only in store.partitions().filter(|partition| !partition.is_replicated()) {
             let log = self.logs.entry(only.id()).or_default();
             log.start = log.start.max(only.log_start());
+        }
+        for copy in store.partitions().filter(|partition| partition.is_replicated()) {
+            self.voters.watch(node, copy, met)?;
         }
         let is_watched = |partition: &&Partition| partition.is_replicated() && !partition.is_damaged();
         let mut copies = store.partitions().filter(is_watched);

@@ -128,6 +128,7 @@ impl World {
         self.end(node, Ending::Process, time);
         self.tell("comes back empty", [node as u64 + 1, 0, 0]);
         self.nodes[node].disk = Disk::default();
+        self.changes.forget_disk(node);
     }
 
     /// Nothing goes wrong any more, and writers go on until each partition has taken something.

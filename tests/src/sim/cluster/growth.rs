@@ -2,6 +2,7 @@
 //! or alive. In the end nothing moves any more, and each partition is on the nodes that the metadata names, and on no others.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use ringmain::metadata::catalog::Catalog;
 use ringmain_wal::state::Voters;
@@ -14,17 +15,19 @@ use super::joining::Standing;
 use super::node::Node;
 use super::plan::{Fault, Plan};
 use super::topics::OPERATOR;
-use super::{NODES, NODES_MAX, QUIET, SimEvent, World, judge};
+use super::{NODES, NODES_MAX, QUIET, SimEvent, Step, World, judge};
+use crate::sim::checker::Violation;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
 /// The operator does not ask for longer.
 const ASKED_FOR: Duration = Duration::from_secs(2);
 /// What runs have to meet.
-pub(super) const WANTED: [&str; 6] = [
+pub(super) const WANTED: [&str; 7] = [
     "node admitted",
     "move asked for",
     "move taken back",
+    "voters changed",
     "copy has left its node",
     "node has left",
     "node dies",
@@ -39,6 +42,8 @@ pub(super) struct Growth {
     pub(super) keeps_three: bool,
     /// The longest time between two wishes of the operator.
     wish_gap_max: u64,
+    /// Things also go wrong just when voters have changed or a copy has left its node.
+    aims: bool,
 }
 
 /// What the operator has done so far.
@@ -48,16 +53,39 @@ pub(super) struct Changes {
     leaver: Option<usize>,
     /// Its last wish is decided or given up by then.
     asks_until: u64,
+    /// Copies that nodes have removed from the disks that they have now, and at which edition of the layout.
+    removed: BTreeMap<(usize, PartitionId), u64>,
+}
+
+impl Changes {
+    pub(super) fn forget_disk(&mut self, node: usize) {
+        self.removed.retain(|&(of, _), _| of != node);
+    }
+
+    /// A node starts knowing why it has removed a copy: it would else take an empty one for that which has voted.
+    pub(super) fn judge_start(&self, node: usize, catalog: &Catalog) -> Step {
+        let known = catalog.layout().edition();
+        for (&(of, id), &edition) in &self.removed {
+            if of == node && known <= edition && catalog.copies(id).contains(&id_of(node)) {
+                let what = format!(
+                    "node {} has removed its copy of {id} at edition {edition}, and starts at {known}, by which it has one",
+                    node + 1
+                );
+                return Err(Violation { invariant: "moves", what });
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Plan {
     /// The cluster changes in this run.
-    pub(super) fn let_grow(&mut self, random: &mut Random) {
+    pub(super) fn let_grow(&mut self, random: &mut Random, aims: bool) {
         let founders = *random.pick(&[1, NODES, NODES]);
         let keeps_three = founders == NODES && random.chance(600);
         let nodes = *random.pick(&[NODES, NODES + 1, NODES + 1, NODES_MAX, NODES_MAX]);
         let wish_gap_max = *random.pick(&[200 * MILLISECOND, SECOND, 3 * SECOND]);
-        self.growth = Some(Growth { founders, nodes, keeps_three, wish_gap_max });
+        self.growth = Some(Growth { founders, nodes, keeps_three, wish_gap_max, aims });
         self.encrypts = false;
         self.active += random.between(1, 6) * SECOND;
         self.in_sync_min = if keeps_three { self.in_sync_min } else { 1 };
@@ -142,6 +170,45 @@ impl World {
         self.tell(if stays { "node is to stay" } else { "node is to leave" }, [node as u64 + 1, 0, 0]);
         let request = DecommissionRequest { node: id_of(node), stays, throttle: None };
         self.clients[OPERATOR].core.decommission(Duration::from_nanos(self.now), request, ASKED_FOR);
+    }
+
+    /// A shard has removed a copy in its last turn.
+    pub(super) fn copy_has_left(&mut self, node: usize, shard: usize, id: PartitionId) {
+        self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
+        let catalog = self.nodes[node].shards[shard].host.inner().catalog();
+        if catalog.is_replicated(id) && !catalog.has_copy(id_of(node), id) {
+            self.changes.removed.insert((node, id), catalog.layout().edition());
+        }
+        if self.takes_aim() {
+            let delay = self.random.between(1, 2 * self.plan.disk_latency_max);
+            self.after(delay, SimEvent::Aimed { fault: Fault::PowerLoss, node });
+        }
+    }
+
+    /// A leader has begun an epoch with other voters, and has not committed that yet.
+    pub(super) fn aim_at_voters(&mut self, leader: usize) {
+        if self.takes_aim() {
+            let fault =
+                *self.random.pick(&[Fault::Isolate, Fault::CutBetween, Fault::HangingDisk, Fault::PowerLoss]);
+            let drawn = self.random.below(self.nodes.len() as u64) as usize;
+            let node = *self.random.pick(&[leader, drawn, drawn]);
+            let delay = self.random.between(1, self.plan.delay_max);
+            self.after(delay, SimEvent::Aimed { fault, node });
+        }
+    }
+
+    fn takes_aim(&mut self) -> bool {
+        self.plan.growth.is_some_and(|growth| growth.aims) && self.now >= QUIET && self.random.chance(300)
+    }
+
+    /// What was aimed at a node goes wrong, briefly: moves are to get on in between.
+    pub(super) fn hit(&mut self, fault: Fault, node: usize) {
+        if self.is_active() {
+            let nodes = self.nodes.len();
+            let other = (node + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
+            let time = self.random.between(20, 900) * MILLISECOND;
+            self.strike(fault, node, other, time);
+        }
     }
 
     /// Whether all others run, and at least three vote on everything that they have.

@@ -4,9 +4,9 @@
 //! The product runs as it is, each shard as a `ShardHost`. Network, disks, processes and clocks go wrong; then all is healed and has
 //! to become equal again, with everything that was acknowledged. Reading order: `plan` (what may go wrong), this file (what happens
 //! when), `faults`, `older`, `node` (processes and their turns), `files`, `wires` (the network), `clients`. `agreement` watches what nodes
-//! commit while they do; in the end `judge` compares their copies, and the [history](crate::history) is judged. In some runs `topics` come
-//! and go, and with `growth` nodes and copies do. With `transactions` there are clients that have such. `scenarios` are known
-//! ways in which others lost data.
+//! commit while they do, and `voters` when those change; in the end `judge` compares their copies, and the [history](crate::history) is
+//! judged. In some runs `topics` come and go, and with `growth` nodes and copies do. With `transactions` there are clients that have
+//! such. `scenarios` are known ways in which others lost data.
 
 mod agreement;
 mod arrival;
@@ -25,6 +25,7 @@ pub mod scenarios;
 mod shards;
 mod topics;
 mod transactions;
+mod voters;
 mod wires;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,8 @@ enum SimEvent {
     Wish { client: usize },
     /// Something goes wrong.
     Fault,
+    /// Something goes wrong with a node because of what it has just done.
+    Aimed { fault: Fault, node: usize },
     /// The copy of a disk is looked at, or takes its place.
     PutBack,
     /// A further node is started for the first time.
@@ -287,7 +290,7 @@ impl World {
         }
         plan.encrypts = Random::new(seed, 0x715_0006).chance(250);
         if grows {
-            plan.let_grow(&mut Random::new(seed, 0x940_0007));
+            plan.let_grow(&mut Random::new(seed, 0x940_0007), seed.is_multiple_of(4));
         }
         let mut random = Random::new(seed, 0xc105_7e12);
         let nodes = (0..plan.growth.map_or(NODES, |growth| growth.nodes))
@@ -405,6 +408,7 @@ impl World {
             SimEvent::Wake { client } => return self.wake(client),
             SimEvent::Wish { client } => return self.wish(client),
             SimEvent::Fault => self.fault(),
+            SimEvent::Aimed { fault, node } => self.hit(fault, node),
             SimEvent::Birth { node } => self.birth(node),
             SimEvent::Apply { node } => self.ask_to_join(node),
             SimEvent::Change => self.change(),

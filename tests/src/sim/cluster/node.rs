@@ -257,6 +257,7 @@ impl World {
             }
             Err(error) => return Err(stuck(format!("node {id} does not start: {error}"))),
         };
+        self.changes.judge_start(node, &booted.catalog)?;
         if admission.is_none() && self.has_to_ask_again(node, &booted) {
             return Ok(());
         }
@@ -426,15 +427,18 @@ impl World {
         let mut met = Vec::new();
         if self.plan.growth.is_some() {
             let stores = || self.nodes[node].shards.iter().map(|shard| shard.host.inner().store());
-            if self.agreement.forget_copies(node, |id| stores().all(|store| store.partition(id).is_none())) {
-                self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
-            }
+            let gone =
+                self.agreement.forget_copies(node, |id| stores().all(|store| store.partition(id).is_none()));
+            gone.into_iter().for_each(|id| self.copy_has_left(node, place, id));
         }
         let watched =
             self.agreement.watch(node, self.nodes[node].shards[place].host.inner().store(), &mut met);
         for met in met {
             let epoch = if let Met::Leader(epoch) = met { epoch.get() as u64 } else { 0 };
             self.tell(met.name(), [node as u64 + 1, epoch, 0]);
+            if met == Met::OtherVoters {
+                self.aim_at_voters(node);
+            }
         }
         watched
     }

@@ -1,0 +1,60 @@
+//! A leader changes the voters only when the start of its epoch, which names those of before, is on the disks of most of them.
+//!
+//! One that does not wait for that loses records only if much else goes wrong at that moment, so the rule itself is watched.
+
+use std::collections::BTreeMap;
+
+use ringmain_shard::partition::Partition;
+use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+
+use super::Step;
+use super::agreement::Met;
+use crate::sim::checker::Violation;
+
+/// What was seen of all copies so far, by node.
+#[derive(Debug, Default)]
+pub(super) struct VoterChanges {
+    /// The newest epoch whose start a disk has ever had.
+    durable: BTreeMap<(usize, PartitionId), LeaderEpoch>,
+    standing: BTreeMap<(usize, PartitionId), Standing>,
+}
+
+/// A leader that stands again, as things were when it began to.
+#[derive(Debug)]
+struct Standing {
+    epoch: LeaderEpoch,
+    voters: Voters,
+    is_committed: bool,
+}
+
+impl VoterChanges {
+    /// Looks at a copy after the turn of its shard.
+    pub(super) fn watch(&mut self, node: usize, copy: &Partition, met: &mut Vec<Met>) -> Step {
+        let (id, led, voted) = (copy.id(), copy.leader_epoch(), copy.vote().epoch);
+        let durable = self.durable.entry((node, id)).or_default();
+        *durable = copy.durable().epoch.max(*durable);
+        let Some(voters) = copy.voters().filter(|_| copy.is_led_here()) else { return Ok(()) };
+        if self.standing.get(&(node, id)).is_some_and(|standing| standing.epoch == led)
+            && let Some(before) = self.standing.remove(&(node, id))
+            && before.voters != *voters
+        {
+            met.push(Met::OtherVoters);
+            if !before.is_committed {
+                let what = format!(
+                    "node {}, {id}: changes the voters in {led}, and stood for that before its last epoch was committed",
+                    node + 1
+                );
+                return Err(Violation { invariant: "voters", what });
+            }
+        }
+        if voted > led && self.standing.get(&(node, id)).is_none_or(|standing| standing.epoch != voted) {
+            let has_start = |voter: &&ReplicaId| {
+                self.durable.get(&(voter.node.get() as usize - 1, id)).is_some_and(|&epoch| epoch >= led)
+            };
+            let is_committed = voters.0.iter().filter(has_start).count() * 2 > voters.0.len();
+            self.standing.insert((node, id), Standing { epoch: voted, voters: voters.clone(), is_committed });
+        }
+        Ok(())
+    }
+}
