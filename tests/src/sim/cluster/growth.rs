@@ -175,6 +175,8 @@ impl World {
     /// A shard has removed a copy in its last turn.
     pub(super) fn copy_has_left(&mut self, node: usize, shard: usize, id: PartitionId) {
         self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
+        // Its records count no more, and must not hide that others get on.
+        self.copied.most = 0;
         let catalog = self.nodes[node].shards[shard].host.inner().catalog();
         if catalog.is_replicated(id) && !catalog.has_copy(id_of(node), id) {
             self.changes.removed.insert((node, id), catalog.layout().edition());
