@@ -3,6 +3,7 @@
 use ringmain_wal::state::Vote;
 
 use super::*;
+use crate::replica::message::Body;
 
 /// Time passes, and nobody can lead.
 #[track_caller]
@@ -209,4 +210,27 @@ fn disks_that_are_found_again_after_they_were_given_up_count_as_ever() {
     }
     (1..NODES).for_each(|node| cluster.members[node].is_cut_off = true);
     pass_in_vain(&mut cluster);
+}
+
+#[test]
+fn copies_that_were_given_up_do_not_stand_in_an_era_that_they_have_only_heard_of() {
+    let leaders_after_a_while = |cluster: &mut Cluster| {
+        for _ in 0..30 {
+            cluster.settle();
+            cluster.pass(100);
+        }
+        (0..NODES).filter(|&node| cluster.members[node].replicas.leads(ID)).collect::<Vec<_>>()
+    };
+    let mut cluster = Cluster::new(63, NODES);
+    cluster.heal();
+    cluster.members[0].is_cut_off = true;
+    give_up_others(&mut cluster, 0);
+    assert_eq!(leaders_after_a_while(&mut cluster).len(), 2, "the others are a majority of those they know");
+    // All that reaches them of the one that went on is that it refuses its vote, and in which epoch.
+    let (from, epoch) = (cluster.members[0].copy, cluster.members[0].replicas.epoch(ID).unwrap());
+    for node in 1..NODES {
+        let body = Body::Voted { granted: false, is_real: false };
+        cluster.hear(0, node, Message { partition: ID, epoch, from, body });
+    }
+    assert_eq!(leaders_after_a_while(&mut cluster), [0], "a later epoch of theirs would replace its log");
 }
