@@ -1,5 +1,6 @@
 //! The superblock: whose directory this is, and a new generation for every start.
 
+use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::group::Generation;
 use ringmain_wal::superblock::{SLOT_BYTES, Superblock, SuperblockError, choose, decode};
 
@@ -9,6 +10,8 @@ use super::{BootError, BootOptions};
 
 /// The file in the data directory.
 pub(crate) const SUPERBLOCK: &str = "superblock";
+/// The name of the disk while there is no superblock for it: that needs the node's id, which the cluster may give.
+const JOINING: &str = "joining";
 /// Directories that shards expect to exist.
 const DIRECTORIES: &[&str] =
     &[ringmain_shard::store::LOG_DIRECTORY, ringmain_wal::names::PARTITIONS_DIRECTORY];
@@ -30,6 +33,25 @@ pub(super) fn load(directory: &mut dyn Directory, options: BootOptions) -> Resul
             "the data directory cannot be used: {error}; use another --data-dir, or the version that wrote it"
         ))),
     }
+}
+
+/// The name under which a new directory asks to join a cluster, durably: the one of an earlier attempt, or else `drawn`.
+///
+/// A member gets copies that vote from the moment it is admitted. If it came back under another name, they would be lost ones.
+///
+/// # Errors
+/// When the directory fails.
+pub fn name_disk(directory: &mut dyn Directory, drawn: [u8; 16]) -> Result<[u8; 16], DirectoryError> {
+    let mut found = [0; 16];
+    if directory.file_bytes(JOINING)?.is_some() {
+        directory.read(JOINING, 0, &mut found)?;
+    }
+    let name = if found == [0; 16] { drawn } else { found };
+    let mut block = [0; BLOCK_BYTES];
+    block[..name.len()].copy_from_slice(&name);
+    // One that was found may be in the kernel's cache only.
+    directory.write(JOINING, 0, &block)?;
+    Ok(name)
 }
 
 /// Both slots as they stand in the file; zeroes where it ends or does not exist.
@@ -81,6 +103,10 @@ pub(super) fn begin_generation(
     before: &Superblock,
     shards: u16,
 ) -> Result<Superblock, BootError> {
+    // Before anything is promised under that name: a directory that is emptied but for this file must get another one.
+    if before.generation == Generation(0) && directory.file_bytes(JOINING)?.is_some() {
+        directory.remove(JOINING)?;
+    }
     let generation = before.generation.0.checked_add(1).ok_or_else(|| {
         BootError::Identity("the data directory was started four thousand million times".to_owned())
     })?;
@@ -133,9 +159,25 @@ fn write(directory: &mut dyn Directory, superblock: &Superblock) -> Result<(), B
 #[cfg(test)]
 mod tests {
     use ringmain_wal::group::LogSalt;
-    use ringmain_wire::ids::NodeId;
+    use ringmain_wire::ids::{NodeId, TimestampMs};
 
     use super::*;
+    use crate::boot::disk::DataDirectory;
+    use crate::boot::{Entropy, boot};
+
+    #[test]
+    fn a_disk_keeps_the_name_under_which_it_has_asked_to_join() {
+        let root = tempfile::tempdir().unwrap();
+        let mut directory = DataDirectory::lock(root.path()).unwrap();
+        assert_eq!(name_disk(&mut directory, [1; 16]), Ok([1; 16]));
+        assert!(is_new(&mut directory));
+        assert_eq!(name_disk(&mut directory, [2; 16]), Ok([1; 16]), "the start before did not get on");
+        let entropy = Entropy { cluster_id: [3; 16], disk_id: [1; 16], salt: LogSalt(3) };
+        let options =
+            BootOptions { node: NodeId(4), shards: 1, tail_bytes_max: 1 << 20, now: TimestampMs(0), entropy };
+        assert!(boot(&mut directory, options, &mut |_| ()).is_ok());
+        assert_eq!(directory.file_bytes(JOINING), Ok(None), "the superblock has it now");
+    }
 
     #[test]
     fn only_what_a_first_write_leaves_counts_as_nothing() {

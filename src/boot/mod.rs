@@ -27,6 +27,7 @@ use ringmain_wire::batch::{BatchError, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs};
 
 pub(crate) use identity::SUPERBLOCK;
+pub use identity::name_disk;
 
 use crate::host::catalog::{Catalog, Change, UnreadableChange};
 use crate::host::{FormerLogs, placement};

@@ -21,11 +21,12 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    /// A new directory, which is going to be called `disk`, joins the cluster that it is told to: that may give it its number.
+    /// A new directory, which is going to be called `disk` unless it has asked under another name before, joins the cluster that it is
+    /// told to: that may give it its number.
     pub(super) fn of(
         setup: &Setup,
         directory: &mut DataDirectory,
-        disk: [u8; 16],
+        disk: &mut [u8; 16],
         ports: &Ports,
         tls: Option<&Tls>,
     ) -> Result<Self, ServeError> {
@@ -36,7 +37,13 @@ impl Arrival {
             return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
         }
         // One that is neither is refused by the start, and must not have become a member before.
-        let admission = if boot::is_new(directory) { apply(setup, wanted, disk, ports, tls)? } else { None };
+        let joins = setup.cluster.as_ref().is_some_and(|cluster| !cluster.join.is_empty());
+        let admission = if joins && boot::is_new(directory) {
+            *disk = boot::name_disk(directory, *disk).map_err(|error| ServeError::Boot(error.into()))?;
+            apply(setup, wanted, *disk, ports, tls)?
+        } else {
+            None
+        };
         Ok(Self {
             node: admission.as_ref().map_or(setup.options.node, |admission| admission.node),
             admission,

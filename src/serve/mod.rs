@@ -246,8 +246,8 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     filesystem::warn_of(directory.root(), direct_io);
     // Before replay fills memory with what it finds.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
-    let (entropy, seed) = draw_entropy();
-    let arrival = Arrival::of(setup, &mut directory, entropy.disk_id, &ports, tls.as_deref())?;
+    let (mut entropy, seed) = draw_entropy();
+    let arrival = Arrival::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
     let node = arrival.node;
     let boot_options = BootOptions {
         node,

@@ -1,17 +1,18 @@
 //! Nodes that are no founders ask to be members before they start, as `serve --join` does: one member after the other, until one says yes.
 
 use bytes::BytesMut;
-use ringmain::boot::{Booted, owner};
+use ringmain::boot::{Booted, name_disk, owner};
 use ringmain_client::core::ConnectionId;
 use ringmain_shard::effect::DialToken;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{Admission, Application, Kind, Site, VERSION, encode};
 
-use super::node::PEER_PORT;
+use super::node::{BOOT_ERRORS, PEER_PORT};
 use super::wires::{Dial, Who};
 use super::{SimEvent, World};
 use crate::sim::directory::SimDirectory;
+use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
 /// On wires, a node that asks is the client with this number and its own.
@@ -52,7 +53,7 @@ impl World {
                 let is_new =
                     owner(&mut SimDirectory::new(&mut found.disk, &mut self.random, None, 0)).is_none();
                 if is_new {
-                    self.apply(node, *new_disk);
+                    self.apply_as_new(node, *new_disk);
                 }
                 (!is_new).then_some(None)
             }
@@ -72,6 +73,21 @@ impl World {
             self.apply(node, booted.superblock.disk_id);
         }
         asks
+    }
+
+    /// It asks only under a name that its disk has.
+    fn apply_as_new(&mut self, node: usize, drawn: [u8; 16]) {
+        let found = &mut self.nodes[node];
+        found.disk.full = found.trouble.full_until > self.now;
+        let errors = if found.trouble.fails_until > self.now { BOOT_ERRORS } else { 0 };
+        let mut random = Random::new(u128::from_le_bytes(drawn) as u64, 0);
+        match name_disk(&mut SimDirectory::new(&mut found.disk, &mut random, None, errors), drawn) {
+            Ok(disk) => self.apply(node, disk),
+            Err(_) => {
+                self.tell("start fails for its disk", [node as u64 + 1, 0, 0]);
+                self.after(200 * MILLISECOND, SimEvent::Boot { node });
+            }
+        }
     }
 
     fn apply(&mut self, node: usize, disk: [u8; 16]) {

@@ -44,7 +44,7 @@ pub(super) const WALL_BEGINS: i64 = 1_700_000_000_000;
 /// A node that was asked to stop is killed after that.
 const STOP_TIMEOUT: u64 = 10 * SECOND;
 /// A disk that fails lets so many of a thousand steps of a start fail.
-const BOOT_ERRORS: u64 = 20;
+pub(super) const BOOT_ERRORS: u64 = 20;
 
 #[derive(Debug)]
 pub(super) struct Node {
