@@ -49,7 +49,8 @@ fn what_others_lost_is_kept() {
 
 #[test]
 fn a_cluster_whose_nodes_and_copies_come_and_go_loses_nothing() {
-    for seed in 0..8 {
+    // The last ones have broken a promise before.
+    for seed in (0..8).chain([2665, 2893]) {
         let outcome = cluster::run_growing(seed);
         assert_eq!(outcome.failure, None, "seed {seed}");
         assert!(outcome.acknowledged > 0, "seed {seed}");

@@ -15,6 +15,8 @@ use crate::error::{ClientError, Fault};
 
 /// A leader that says it is none is not asked again before, unless the cluster names a newer one.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);
+/// A node hears of a new topic within that, or notices that it hears no controller and says so.
+const HEARD_OF_WITHIN: Duration = Duration::from_secs(5);
 
 /// A topic as the client last heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,17 @@ struct Entry {
     doubted: bool,
     /// The answer to the last question, when it was no.
     refused: Option<ClientError>,
+    /// The node that has last told of the topic.
+    told_by: NodeId,
+    /// Since when other nodes say that there is none.
+    denied_since: Option<Duration>,
+}
+
+impl Entry {
+    /// Whether the topic is known only from another node than `home`, which may be behind that one.
+    fn is_hearsay(&self, home: NodeId) -> bool {
+        self.topic.is_some() && !self.doubted && self.told_by != home
+    }
 }
 
 impl Cluster {
@@ -313,6 +326,24 @@ impl Cluster {
         }
     }
 
+    /// Whether the node that the client is connected to may not have heard yet of a topic that another one has told of.
+    pub(crate) fn has_hearsay(&self) -> bool {
+        self.topics.values().any(|entry| entry.is_hearsay(self.home))
+    }
+
+    /// A node that does not know a topic of which another one has told is asked again for a while, as if it had said that it is behind.
+    pub(crate) fn doubt_denials(&mut self, now: Duration, topics: &mut [TopicMetadata]) {
+        let unknown = ErrorCode::UnknownTopicOrPartition.number();
+        for topic in topics.iter_mut().filter(|topic| topic.error == unknown) {
+            if let Some(entry) = self.topics.get_mut(topic.name.as_str())
+                && entry.is_hearsay(self.home)
+                && now < entry.denied_since.get_or_insert(now).saturating_add(HEARD_OF_WITHIN)
+            {
+                topic.error = ErrorCode::NotLeader.number();
+            }
+        }
+    }
+
     /// Metadata arrived; without leaders from a node that does not tell them. Returns the topics that are gone, and why.
     pub(crate) fn handle_metadata(&mut self, metadata: LeadersResponse) -> Vec<(TopicId, ClientError)> {
         self.edition += 1;
@@ -342,6 +373,7 @@ impl Cluster {
         }
         let known = entry.topic.take();
         (entry.stale, entry.doubted) = (false, false);
+        (entry.told_by, entry.denied_since) = (self.home, None);
         entry.refused.clone_from(&refused);
         if refused.is_none() {
             let owners = metadata.partitions.iter().map(|partition| partition.shard).collect();
@@ -416,5 +448,28 @@ mod tests {
         // Whoever wanted it has gone.
         cluster.handle_aged();
         assert!(cluster.stale().is_empty());
+    }
+
+    #[test]
+    fn a_topic_is_not_gone_at_once_because_another_node_has_not_heard_of_it() {
+        let id = TopicId([1; 16]);
+        let is_gone = |cluster: &mut Cluster, now, code: ErrorCode| {
+            let (error, name) = (code.number(), "orders".to_owned());
+            let mut topics = vec![TopicMetadata { error, name, id, ..TopicMetadata::default() }];
+            cluster.doubt_denials(now, &mut topics);
+            !cluster.handle_metadata(LeadersResponse { topics, ..LeadersResponse::default() }).is_empty()
+        };
+        for (home, is_believed) in [(NodeId(1), true), (NodeId(2), false)] {
+            let mut cluster = Cluster::new(vec![Endpoint { host: "broker".to_owned(), port: 1 }]);
+            cluster.home = NodeId(1);
+            assert_eq!(cluster.want("orders"), Ok(None));
+            assert!(!is_gone(&mut cluster, Duration::ZERO, ErrorCode::None));
+            cluster.home = home;
+            assert_eq!(cluster.has_hearsay(), !is_believed);
+            let unknown = ErrorCode::UnknownTopicOrPartition;
+            assert_eq!(is_gone(&mut cluster, Duration::ZERO, unknown), is_believed);
+            assert_eq!(is_gone(&mut cluster, HEARD_OF_WITHIN, unknown), !is_believed);
+            assert!(!cluster.has_hearsay());
+        }
     }
 }

@@ -110,7 +110,7 @@ impl ClientCore {
                     Ok(body) => match frame::decode::<ProduceResponse>(&body) {
                         Ok(mut answer) => {
                             for part in &mut answer.parts {
-                                part.error = behind_is_not_leading(lane.way(), part.error);
+                                part.error = behind_is_not_leading(&self.cluster, lane.way(), part.error);
                             }
                             producer.handle_answer(now, &batches, &answer)?
                         }
@@ -139,7 +139,7 @@ impl ClientCore {
                     Ok(body) => match frame::decode::<FetchResponse>(&body) {
                         Ok(mut answer) => {
                             for part in &mut answer.parts {
-                                part.error = behind_is_not_leading(lane.way(), part.error);
+                                part.error = behind_is_not_leading(&self.cluster, lane.way(), part.error);
                             }
                             consumer.handle_answer(now, shard, &parts, &answer, payload)?
                         }
@@ -166,7 +166,7 @@ impl ClientCore {
         body: Result<Bytes, ClientError>,
     ) -> Result<(), ClientError> {
         self.metadata.in_flight = false;
-        let metadata = match body {
+        let mut metadata = match body {
             Ok(body) if tells_leaders => frame::decode::<LeadersResponse>(&body)?,
             Ok(body) => {
                 let MetadataResponse { topics } = frame::decode(&body)?;
@@ -182,6 +182,7 @@ impl ClientCore {
                 return Ok(());
             }
         };
+        self.cluster.doubt_denials(now, &mut metadata.topics);
         if metadata.topics.iter().any(|topic| topic.error == ErrorCode::NotLeader.number()) {
             self.leaders.handle_missing(now, Need::Topics);
         } else {

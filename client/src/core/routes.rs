@@ -78,9 +78,10 @@ pub(super) fn route_home(cluster: &Cluster, partition: PartitionId) -> Option<Ro
 }
 
 /// What a node says of a partition. If another one than the client is connected to does not know it, that one's metadata is behind: it is
-/// left alone for a while, as if it did not lead.
-pub(super) fn behind_is_not_leading(way: Way, error: u16) -> u16 {
-    let is_behind = way != Way::Home && error == ErrorCode::UnknownTopicOrPartition.number();
+/// left alone for a while, as if it did not lead. So may the one be that the client has just changed to.
+pub(super) fn behind_is_not_leading(cluster: &Cluster, way: Way, error: u16) -> u16 {
+    let is_behind =
+        error == ErrorCode::UnknownTopicOrPartition.number() && (way != Way::Home || cluster.has_hearsay());
     if is_behind { ErrorCode::NotLeader.number() } else { error }
 }
 
