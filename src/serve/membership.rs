@@ -1,6 +1,7 @@
 //! What a node that starts is to others: alone, one of those that found a cluster, a member, or about to be one.
 
 use ringmain_wal::checkpoint::LogExtent;
+use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::peer::{Admission, Application, Introduction, Site, VERSION};
 
@@ -10,7 +11,7 @@ use super::{ServeError, joining};
 use crate::boot::disk::DataDirectory;
 use crate::boot::{self, BootError, Booted};
 use crate::host::ShardHost;
-use crate::peer::{Links, PeerAddress};
+use crate::peer::{Links, PeerAddress, copy_of};
 use crate::tls::Tls;
 
 /// Who a node is, before its data directory is read.
@@ -154,8 +155,8 @@ impl Membership {
         }
         let others: Vec<NodeId> =
             catalog.members().iter().map(|member| member.node).filter(|other| *other != node).collect();
-        let knows_one = catalog.layout().sites().any(|(other, _)| other != node);
-        if admission.is_none() && !knows_one {
+        let knows_the_way = catalog.shows_the_way(ReplicaId { node, copy: copy_of(disk) });
+        if admission.is_none() && !knows_the_way {
             // It ended before it had learnt where the others are.
             admission = apply(setup, Some(node), disk, ports, tls)?;
         }
@@ -163,7 +164,7 @@ impl Membership {
         let told = admission.iter().flat_map(|admission| admission.members.iter().cloned());
         addresses.extend(told.map(|(node, host, port)| PeerAddress { node, host, port }));
         addresses.retain(|address| address.node != node);
-        let is_lost = addresses.is_empty() && !others.is_empty() && !knows_one;
+        let is_lost = addresses.is_empty() && !others.is_empty() && !knows_the_way;
         if is_lost || cluster.is_none() && catalog.cluster().is_some() {
             let nodes =
                 catalog.members().iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(", ");

@@ -127,6 +127,11 @@ impl Catalog {
         self.members().iter().any(|member| member.node == node)
     }
 
+    /// Whether the node with this disk finds its cluster without asking: it knows where another member is, or is the only one.
+    pub fn shows_the_way(&self, disk: ReplicaId) -> bool {
+        self.layout.sites().any(|(other, _)| other != disk.node) || self.members() == [disk]
+    }
+
     /// Members that new copies may go to.
     pub fn staying(&self) -> impl Iterator<Item = NodeId> {
         self.members().iter().map(|member| member.node).filter(|node| !self.layout.leaving.contains(node))

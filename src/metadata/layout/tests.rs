@@ -209,3 +209,16 @@ fn small_topics_and_added_partitions_take_the_nodes_in_turns() {
     let leaders: Vec<NodeId> = catalog.partitions().map(|id| catalog.target(id)[0]).collect();
     assert_eq!(leaders, nodes(&[1, 2, 3, 4, 1]));
 }
+
+#[test]
+fn the_last_member_has_nobody_to_ask_for_the_way() {
+    let mut catalog = Catalog::default();
+    found(&mut catalog, 1);
+    let second = ReplicaId { node: NodeId(2), copy: 7 };
+    assert_eq!(ask(&mut catalog, admission(second.copy)), Ok(true));
+    assert!(!catalog.shows_the_way(second), "nothing says where the founder is");
+    assert_eq!(leave(&mut catalog, 1), Ok(true));
+    assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(true));
+    assert!(catalog.shows_the_way(second));
+    assert!(!catalog.shows_the_way(ReplicaId { copy: 8, ..second }), "a new disk has only read history");
+}

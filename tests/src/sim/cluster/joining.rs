@@ -2,8 +2,10 @@
 
 use bytes::BytesMut;
 use ringmain::boot::{Booted, name_disk, owner};
+use ringmain::peer::copy_of;
 use ringmain_client::core::ConnectionId;
 use ringmain_shard::effect::DialToken;
+use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{Admission, Application, Kind, Site, VERSION, encode};
@@ -67,8 +69,9 @@ impl World {
 
     /// Whether it had ended before it learnt where the others are.
     pub(super) fn has_to_ask_again(&mut self, node: usize, booted: &Booted) -> bool {
-        let knows_one = booted.catalog.layout().sites().any(|(other, _)| other != booted.superblock.node_id);
-        let asks = !knows_one && matches!(self.nodes[node].standing, Standing::Joiner);
+        let disk = ReplicaId { node: booted.superblock.node_id, copy: copy_of(booted.superblock.disk_id) };
+        let asks =
+            !booted.catalog.shows_the_way(disk) && matches!(self.nodes[node].standing, Standing::Joiner);
         if asks {
             self.apply(node, booted.superblock.disk_id);
         }
