@@ -11,9 +11,9 @@ use ringmain_tests::sim::{Coverage, Outcome, cluster, run};
 const USAGE: &str = "usage: sim SEED
        sim --seeds N [--from SEED] [--jobs N]
        sim --check-determinism N [--from SEED]
-       sim cluster SEED [--scenario NAME | --growth]
-       sim cluster --seeds FROM..TO [--scenario NAME | --growth] [--jobs N] [--all]
-       sim --mutations [NAME|cluster|growth]... [--seeds N] [--from SEED] [--jobs N]";
+       sim cluster SEED [--scenario NAME | --growth | --transactions]
+       sim cluster --seeds FROM..TO [--scenario NAME | --growth | --transactions] [--jobs N] [--all]
+       sim --mutations [NAME|cluster|growth|transactions]... [--seeds N] [--from SEED] [--jobs N]";
 /// Seeds from which on a counter at zero is a failure.
 const SEEDS_FOR_COVERAGE: u64 = 2_000;
 /// The largest piece of memory from which glibc learns how much to keep, a little less than 32 MiB.
