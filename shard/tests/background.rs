@@ -123,7 +123,8 @@ fn open_flags(path: &Path) -> Option<i32> {
 fn policies(name: &str) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for task in fs::read_dir("/proc/self/task")? {
-        let stat = fs::read_to_string(task?.path().join("stat"))?;
+        // Threads of other tests end at any moment.
+        let Ok(stat) = fs::read_to_string(task?.path().join("stat")) else { continue };
         let (before, after) = stat.rsplit_once(')').expect("a name in parentheses");
         if before.ends_with(&format!("({name}")) {
             // Field 41; the first behind the name is the third.
