@@ -2,7 +2,7 @@
 //!
 //! Must never import: sockets, files, clocks, randomness, threads, or the messages of Kafka's protocol.
 //!
-//! A [`Coordinator`] answers for the transactional ids of one partition of the topic `__transaction_state`, and lives where that is led.
+//! A `Coordinator` answers for the transactional ids of one partition of the topic `__transaction_state`, and lives where that is led.
 //! An outcome is fixed once it stands there. Then markers go to all partitions of the transaction, again and again until each has one;
 //! whoever coordinates next reads the log and sends them once more. What a partition makes of them is in
 //! [`ringmain_shard::partition::transactions`].
