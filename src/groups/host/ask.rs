@@ -143,7 +143,10 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else {
-            if request.begins_group() {
+            // Metadata may be behind without this node knowing it, and who is told of no offsets reads all records again: the controller
+            // has to say whether there is a log.
+            let has_to_be_sure = matches!(&request, Request::FetchOffsets(fetch) if fetch.wants_stable);
+            if request.begins_group() || has_to_be_sure && self.cluster.is_some() {
                 self.groups.topic_creation.questions.push((number, place, request));
             } else if self.may_lack_topics() {
                 // There may be a log, of which this node has not heard.

@@ -261,6 +261,14 @@ fn batches_wait_in_order_behind_the_first() {
 }
 
 #[test]
+fn a_batch_that_has_overtaken_the_first_of_its_transaction_is_not_stored() {
+    let mut producer = Producer::new(true);
+    assert_ne!(producer.send(12, 0, 1), FINE);
+    assert_eq!([0, 1].map(|sequence| producer.send(12, 0, sequence)), [FINE; 2]);
+    assert_eq!((producer.end(true), producer.read(0)), (FINE, (3, 3, vec![])));
+}
+
+#[test]
 fn a_transaction_that_is_left_ends_by_itself_and_its_producer_is_fenced() {
     for is_new in [false, true] {
         let mut producer = Producer::new(is_new);
