@@ -309,9 +309,10 @@ impl ShardHost {
         if self.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
             self.log_group_settings();
         }
-        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.applied > cluster.logged) {
+        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.applied > cluster.logged)
+            && self.store.log_committed(PartitionId::METADATA)
+        {
             cluster.logged = cluster.applied;
-            self.store.log_committed(PartitionId::METADATA);
         }
         self.look_for_echoes(now, effects);
         self.poll_forwarded(now, effects);

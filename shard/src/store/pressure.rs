@@ -55,7 +55,8 @@ impl Store {
         self.settling.note_refusal(lacks_log);
     }
 
-    /// Why no batch of `bytes` can be taken now. Memory never refuses a change of metadata: deleting topics gives it back.
+    /// Why no batch of `bytes` can be taken now. Memory never refuses a change of metadata: deleting topics gives it back. Nor does a log
+    /// that is full of what cannot be settled, for want of a majority or of room on the disk: it may be the metadata that lets that go.
     pub(super) fn pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
         let gathered = self.commit.gathered_bytes() + bytes;
         // What is left of the file in use is for deletions, and for the entries that let files go.
@@ -66,7 +67,11 @@ impl Store {
         let memory_is_full = gathered > self.config.gathered_bytes_max || held > self.config.tail_bytes_max;
         // What settling would give back waits for room on the disk then.
         let code = if self.settling.is_disk_full() { Reason::DiskFull } else { Reason::OverBudget };
-        (self.lacks_log(is_metadata, gathered) || memory_is_full && !is_metadata).then_some(code)
+        let is_clogged = || {
+            self.settling.may_exceed_log() || self.settling.is_disk_full() && self.has_ready_room(gathered)
+        };
+        let log_is_full = self.lacks_log(is_metadata, gathered) && !(is_metadata && is_clogged());
+        (log_is_full || memory_is_full && !is_metadata).then_some(code)
     }
 
     /// The same for a copy of what another node leads. Part of memory and log is for copies alone: leaders that are full would

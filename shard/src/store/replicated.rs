@@ -139,12 +139,10 @@ impl Store {
         Ok(())
     }
 
-    /// Puts into the log that a partition is there, and how far it is committed, so that a start knows.
-    pub fn log_committed(&mut self, id: PartitionId) {
-        if self.slots.contains_key(&id) {
-            // Refused only when the log is being closed: the next start learns it from the others.
-            let _ = self.log_state(id);
-        }
+    /// Puts into the log that a partition is there, and how far it is committed, so that a start knows. Says whether it will: a log that is
+    /// being closed takes no more, and the next start learns it from the others.
+    pub fn log_committed(&mut self, id: PartitionId) -> bool {
+        self.slots.contains_key(&id) && self.log_state(id).is_ok()
     }
 
     /// The log that this copy is filled from may lack deletions below `upto`, and so will this one's, which says so before anything

@@ -162,6 +162,33 @@ fn a_start_that_finds_more_than_its_log_holds_exceeds_it_until_that_is_committed
 }
 
 #[test]
+fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_has_room_once_that_copy_is_gone() {
+    let mut node = start_with_uncommitted(400);
+    node.store.create_replica(PartitionId::METADATA);
+    node.store.begin_epoch(PartitionId::METADATA, LeaderEpoch(1), Voters::default(), false).unwrap();
+    node.pass(1);
+    node.rest(5);
+    assert!(!node.store.has_room_for_copy(WAITS, 100));
+    let (_, mut change) = batch_of(100);
+    stamp(&mut change, Offset(0), LeaderEpoch(1));
+    let header = BatchHeader::parse(&change).unwrap();
+    assert_eq!(node.store.append_copy(PartitionId::METADATA, &header, &change), Ok(()));
+    go_to_rest(&mut node);
+    assert_eq!(node.store.durable_upto(), node.store.logged_upto());
+    node.store.remove_copy(WAITS, &mut Effects::<()>::new());
+    go_on(&mut node);
+}
+
+#[test]
+fn a_log_that_is_being_closed_says_that_a_start_will_not_know_what_is_committed() {
+    let mut node = Node::new(settle_config(), 49);
+    node.store.create_replica(WAITS);
+    assert!(node.store.log_committed(WAITS));
+    node.store.commit.close();
+    assert!(!node.store.log_committed(WAITS));
+}
+
+#[test]
 fn a_start_that_finds_about_as_much_as_its_log_holds_goes_on_once_that_is_committed() {
     let log_bytes_max = start_with_uncommitted(0).store.log_bytes_max();
     let most = i64::try_from(log_bytes_max / 1_000).unwrap();
