@@ -81,7 +81,7 @@ pub enum ShardReport {
     Quorum(MetadataLog),
     /// Answers [`Question::Layout`].
     Layout(Box<LayoutResponse>),
-    /// Answers [`Question::Loss`], for partitions that it owns; whether it is the first shard, which knows the rest.
+    /// Answers [`Question::Loss`], for the copies that it has; whether it is the first shard, which knows the rest.
     Loss(Box<RecoverResponse>, bool),
 }
 

@@ -12,16 +12,19 @@ use crate::host::ShardHost;
 use crate::peer::{Kind, encode};
 
 impl ShardHost {
-    /// Partitions of this shard without a leader; shard 0 says the rest.
+    /// Copies of this shard without a leader; shard 0 says the rest, and speaks of partitions that have no copy on this node.
     pub(crate) fn describe_loss(&self) -> RecoverResponse {
         let emptied = self.replaced_members();
         let is_orphan = |&id: &PartitionId| {
-            self.owner(id) == self.identity.shard
-                && if self.catalog.is_replicated(id) {
-                    self.known_leader(id).0.is_none()
-                } else {
-                    self.catalog.copies(id).iter().any(|only| emptied.contains(only))
-                }
+            let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
+            if self.catalog.has_copy(self.identity.node, id) {
+                self.owner(id) == self.identity.shard && is_replicated && leader.is_none()
+            } else if is_replicated {
+                // Nobody says that a leader is gone with all its followers.
+                self.identity.shard == ShardId(0) && leader.is_none_or(|node| emptied.contains(&node))
+            } else {
+                self.catalog.copies(id).iter().any(|only| emptied.contains(only))
+            }
         };
         let orphans: Vec<PartitionId> = self.catalog.partitions().filter(is_orphan).collect();
         let orphan = |id: PartitionId| {

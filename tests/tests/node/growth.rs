@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 
 use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
-use ringmain_client::{ConsumerConfig, PartitionIndex, ProduceRecord, ProducerConfig, Start};
+use ringmain_client::{
+    ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
+};
 use ringmain_tests::fixture::unpack_kept;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, PartitionMove, ReassignRequest};
@@ -151,6 +153,33 @@ fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_aga
         assert_eq!(nodes.at_rest(0, 3).topics[0].partitions, [target]);
         assert_eq!(read(&client, "orders", 0, 2), [(0, "before".to_owned()), (1, "after".to_owned())]);
     }
+}
+
+#[test]
+fn partitions_whose_only_copies_are_lost_are_listed_by_a_node_of_several_shards() {
+    let mut nodes = Nodes::new();
+    assert_eq!([0, 1, 2].map(|place| nodes.start(place, Some(place as u32 + 1))), [1, 2, 3].map(NodeId));
+    nodes.at_rest(0, 3);
+    nodes.until_any_may_be_lost(3);
+    let client = nodes.client(1);
+    client.create_topic_with_replicas(CreateTopicRequest::new("clicks", 12)).unwrap();
+    let places =
+        wait(|| client.layout(true).unwrap().topics, |topics| !topics.is_empty()).remove(0).partitions;
+    let lost = (0..).zip(&places).filter(|(_, copies)| **copies != [NodeId(2)]);
+    let lost: Vec<u32> = lost.map(|(index, _)| index).collect();
+    assert_eq!(lost.len(), 8, "{places:?}");
+
+    [0, 2].into_iter().for_each(|place| nodes.stop(place));
+    for place in [0, 2] {
+        nodes.directories[place] = directory();
+        let join = vec![("127.0.0.1".to_owned(), nodes.rpc(1).port())];
+        nodes.running[place] =
+            Some(nodes.setup(place, Some(place as u32 + 1)).with_join(join).start().unwrap());
+    }
+    let loss = wait(|| client.recover(None).unwrap(), |loss| loss.emptied.len() == 2);
+    let mut listed: Vec<u32> = loss.partitions.iter().map(|orphan| orphan.index.get()).collect();
+    listed.sort_unstable();
+    assert_eq!(listed, lost);
 }
 
 #[test]
