@@ -125,6 +125,13 @@ impl ShardHost {
         let coming: Vec<NodeId> =
             wanted.filter(|node| voters.0.iter().all(|voter| voter.node != *node)).collect();
         let vote = agreeing(coming.len(), "votes", "vote");
+        let away: Vec<NodeId> = coming.iter().copied().filter(|&node| !self.takes_copies(node)).collect();
+        if !away.is_empty() {
+            return Some(format!(
+                "the metadata waits for {} to vote on it, which cannot be reached or has a full disk: repair or decommission that",
+                named(&away)
+            ));
+        }
         (!coming.is_empty())
             .then(|| format!("the metadata is being copied, and then {} {vote} on it", named(&coming)))
     }
@@ -182,7 +189,9 @@ impl ShardHost {
         }
         let needs_it = |&id: &PartitionId| {
             let copies = self.catalog.settled(id);
-            copies.len() <= 2 && copies.contains(&node)
+            let is_there =
+                |other: &&NodeId| **other == self.identity.node || cluster.replicas.is_heard(**other);
+            copies.contains(&node) && copies.iter().filter(is_there).count() * 2 <= copies.len()
         };
         let stuck: Vec<PartitionId> =
             self.catalog.partitions().filter(|_| !cluster.replicas.is_heard(node)).filter(needs_it).collect();

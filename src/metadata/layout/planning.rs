@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ringmain_wire::ids::{NodeId, PartitionId};
 
 use super::Move;
+use super::deciding::MOVES_MAX;
 use super::spread::{Racked, sharing};
 use crate::metadata::catalog::{Catalog, Topic};
 use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
@@ -63,6 +64,9 @@ pub(crate) fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_m
     let (staying, mut moves, mut room) = (catalog.racked(), Vec::new(), moves_max);
     let free: Vec<Racked<'_>> = staying.iter().copied().filter(|&(node, _)| is_there(node)).collect();
     for (&id, &wanted) in &unplanned {
+        if moves.len() == MOVES_MAX {
+            break;
+        }
         // One that is on its way to a node that leaves takes no more room than it has.
         let is_new = !catalog.layout.moving().contains(&id);
         if is_new && room == 0 {
@@ -80,7 +84,8 @@ pub(crate) fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_m
     moves
 }
 
-/// The nodes of `before` that stay, and as many of the `free` ones as are lacking; none where there are too few.
+/// The nodes of `before` that stay, and as many of the `free` ones as are lacking; none where there are too few, or where a rack
+/// would have a copy more because a node of another one is away.
 fn choose(
     before: &[NodeId],
     wanted: usize,
@@ -95,6 +100,10 @@ fn choose(
     while chosen.len() < wanted {
         let others = free.iter().copied().filter(|other| !chosen.contains(other));
         let best = others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.copies, other.0)))?;
+        let mut unchosen = staying.iter().filter(|other| !chosen.contains(other));
+        if unchosen.any(|&other| sharing(other, &chosen) < sharing(best, &chosen)) {
+            return None;
+        }
         chosen.push(best);
     }
     if !keeps_leader {

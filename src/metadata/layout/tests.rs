@@ -175,6 +175,49 @@ fn a_node_leaves_only_where_all_its_copies_have_somewhere_to_go_and_its_number_i
 }
 
 #[test]
+fn copies_of_a_node_that_leaves_wait_for_the_other_node_of_its_rack() {
+    let mut catalog = cluster(6);
+    let site = |(node, rack): (u32, &str)| {
+        (NodeId(node), Site { host: format!("host-{node}"), port: 1, rack: Some(rack.to_owned()) })
+    };
+    let sites = (1..).zip(["a", "b", "c", "a", "b", "c"]).map(site).collect();
+    ask(&mut catalog, LayoutChange::Describe(sites)).unwrap();
+    assert_eq!(leave(&mut catalog, 1), Ok(true));
+    assert_eq!(plan(&catalog, |node| node != NodeId(4), 9), []);
+    let target = |catalog: &Catalog| {
+        let mut target =
+            plan(catalog, |node| catalog.staying().any(|other| other == node), 9)[0].nodes.clone().unwrap();
+        target.sort_unstable();
+        target
+    };
+    assert_eq!(target(&catalog), nodes(&[2, 3, 4]));
+    assert_eq!(leave(&mut catalog, 4), Ok(true));
+    assert_eq!(target(&catalog), nodes(&[2, 3, 5]), "the whole rack goes");
+}
+
+#[test]
+fn more_partitions_than_one_decision_moves_are_sent_away_from_a_node_that_they_were_going_to() {
+    let (mut catalog, many) = (cluster(3), TopicId([2; 16]));
+    create(&mut catalog, many, deciding::MOVES_MAX as u32 + 5, 3);
+    ask(&mut catalog, admission(40)).unwrap();
+    let all: Vec<PartitionId> = catalog.by_id(many).unwrap().partition_ids().collect();
+    for some in all.chunks(2_000) {
+        let moves = some.iter().map(|&partition| Move { partition, nodes: Some(nodes(&[1, 2, 4])) });
+        let wish = LayoutChange::Move { moves: moves.collect(), throttle: None, is_planned: false };
+        assert_eq!(ask(&mut catalog, wish), Ok(true));
+    }
+    assert_eq!(leave(&mut catalog, 4), Ok(true));
+    for _ in 0..2 {
+        let moves = plan(&catalog, |_| true, 0);
+        assert_eq!(
+            ask(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: true }),
+            Ok(true)
+        );
+    }
+    assert_eq!(unplanned(&catalog).count(), 0);
+}
+
+#[test]
 fn nothing_is_written_that_a_node_may_not_read_unless_that_one_is_to_leave() {
     let catalog = cluster(4);
     let refusal = decide(&catalog, admission(50), &nodes(&[4])).unwrap_err();
