@@ -17,7 +17,7 @@ use crate::cli::time::parse_duration;
 use crate::plural::size;
 
 /// Partitions of one request, whose body has room for the longest names.
-const MOVES_A_REQUEST: usize = 2_000;
+pub(super) const MOVES_A_REQUEST: usize = 2_000;
 /// Between two questions while it is waited.
 pub(super) const ASKED_EVERY: Duration = Duration::from_millis(250);
 /// The exit code after Ctrl-C, as shells have it.

@@ -66,7 +66,7 @@ pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), F
         if arguments.cancel {
             cancelled = Some(cancel(&client, plan.as_ref(), throttle).await?);
         } else if let Some(plan) = &plan {
-            before = Some(begin(&client, plan, throttle).await?);
+            before = Some(begin(&client, plan, throttle, format).await?);
         } else if throttle.is_some() {
             moves::ask_for(&client, &[], throttle).await?;
             if throttle != Some(0) && is_at_rest(&client.layout(false).await?) {
@@ -79,9 +79,7 @@ pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), F
         }
         if format == Format::Text {
             // Before it is waited: whoever interrupts that may want to go back.
-            before.iter().try_for_each(|before| {
-                write_text(&format!("to go back, use this plan:\n{}\n", before.json()))
-            })?;
+            before.iter().try_for_each(tell_way_back)?;
             cancelled
                 .iter()
                 .try_for_each(|count| write_text(&format!("{} taken back\n", counted(*count, "move"))))?;
@@ -97,16 +95,33 @@ pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), F
     })
 }
 
-/// Gives where the partitions were.
-async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>) -> Result<Plan, Failure> {
+fn tell_way_back(before: &Plan) -> Result<(), Failure> {
+    write_text(&format!("to go back, use this plan:\n{}\n", before.json()))
+}
+
+/// Gives where the partitions were: those that are moving already, before that began.
+async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>, format: Format) -> Result<Plan, Failure> {
     let layout = client.layout(true).await?;
-    moves::ask_for(client, &plan.partitions.iter().map(Entry::wanted).collect::<Vec<_>>(), throttle).await?;
     let topics: BTreeMap<&str, _> =
         layout.topics.iter().map(|topic| (topic.name.as_str(), &topic.partitions)).collect();
+    let moving: BTreeMap<(&str, u32), _> = layout
+        .moves
+        .iter()
+        .map(|moving| ((moving.topic.as_str(), moving.index.get()), &moving.from))
+        .collect();
     let before = |Entry { topic, partition, .. }: &Entry| {
-        Some(Entry::new(topic, *partition, topics.get(topic.as_str())?.get(*partition as usize)?))
+        let from = moving.get(&(topic.as_str(), *partition)).copied();
+        let nodes = from.or_else(|| topics.get(topic.as_str())?.get(*partition as usize))?;
+        Some(Entry::new(topic, *partition, nodes))
     };
-    Ok(Plan::of(plan.partitions.iter().filter_map(before).collect()))
+    let before = Plan::of(plan.partitions.iter().filter_map(before).collect());
+    let wanted: Vec<PartitionMove> = plan.partitions.iter().map(Entry::wanted).collect();
+    let asked = moves::ask_for(client, &wanted, throttle).await;
+    if asked.is_err() && wanted.len() > moves::MOVES_A_REQUEST && format == Format::Text {
+        // The first ones may be moving.
+        tell_way_back(&before)?;
+    }
+    asked.map(|()| before)
 }
 
 /// Gives how many moves are taken back.
