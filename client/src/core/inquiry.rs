@@ -223,6 +223,11 @@ impl super::ClientCore {
     ) -> RequestId {
         self.inquire(now, Inquiry::Decommission(request), timeout)
     }
+
+    /// The same for a cluster that is to go on without lost disks.
+    pub fn recover(&mut self, now: Duration, request: RecoverRequest, timeout: Duration) -> RequestId {
+        self.inquire(now, Inquiry::Recover(request), timeout)
+    }
 }
 
 #[cfg(test)]

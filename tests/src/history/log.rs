@@ -31,6 +31,15 @@ impl Log {
         self.pages.entry(page).or_insert_with(|| Box::new([NOTHING; PAGE]))[place] = value;
     }
 
+    /// Forgets those from `end` on.
+    pub(super) fn truncate(&mut self, end: i64) {
+        let (page, place) = place_of(end);
+        self.pages.split_off(&(page + 1));
+        if let Some(page) = self.pages.get_mut(&page) {
+            page[place..].fill(NOTHING);
+        }
+    }
+
     /// All of them, by offset.
     pub(super) fn records(&self) -> impl Iterator<Item = (i64, Value)> {
         let pages = self.pages.iter().flat_map(|(page, values)| (page * PAGE as i64..).zip(values.iter()));

@@ -191,6 +191,18 @@ impl History {
         }
     }
 
+    /// People have accepted that a partition has lost its records from `end` on: they may be there or not, and are read again.
+    pub fn handle_loss(&mut self, partition: Partition, end: i64) {
+        let is_lost = |sent: &Sent| sent.fate != Fate::Refused && sent.offset().is_none_or(|at| at >= end);
+        for sent in self.sent.iter_mut().filter(|sent| sent.partition == partition && is_lost(sent)) {
+            (sent.fate, sent.offset) = (Fate::Unknown, NOWHERE);
+        }
+        self.logs.entry(partition).or_default().truncate(end);
+        let readers = self.readers.iter_mut().filter(|((_, of), _)| *of == partition);
+        let known_end = self.known_ends.get_mut(&partition);
+        readers.map(|(_, next)| next).chain(known_end).for_each(|offset| *offset = end.min(*offset));
+    }
+
     /// A reader is to be given a partition's records from `offset` on.
     pub fn handle_assigned(&mut self, reader: u32, partition: Partition, offset: i64) {
         self.readers.insert((reader, partition), offset);

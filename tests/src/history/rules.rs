@@ -109,6 +109,18 @@ mod tests {
     }
 
     #[test]
+    fn only_what_people_have_given_up_may_be_lost() {
+        let after_loss = || {
+            let mut history = history(&[(0, 0), (1, 1)]);
+            history.handle_loss(0, 1);
+            history
+        };
+        assert_eq!(judged(after_loss(), &[(0, 0)]), []);
+        assert_eq!(judged(after_loss(), &[(0, 0), (1, 2)]), []);
+        assert_eq!(judged(after_loss(), &[]), [Anomaly::Lost]);
+    }
+
+    #[test]
     fn what_was_read_stays_though_nobody_acknowledged_it() {
         let read_by_another = |count: u64| {
             let mut history = history(&[(0, 0), (1, 1)]);

@@ -2,7 +2,7 @@
 //!
 //! A mistake of clusters that no seed finds is tried once more by unit tests, above all by the shard's own of three copies, whose messages
 //! come in any order: what nodes say to each other keeps its order, so some of them a whole cluster cannot meet. What those do not notice
-//! either, the scenarios have to.
+//! either, the scenarios have to. A patch that begins with `scenario: NAME` is tried by that one first.
 
 use core::fmt;
 use std::fs;
@@ -142,6 +142,11 @@ fn tests_about(patch: &str) -> [&'static str; 2] {
     }
 }
 
+/// The scenario that a patch names in its first line.
+fn scenario_of(patch: &str) -> Option<&str> {
+    patch.lines().next()?.strip_prefix("scenario: ")
+}
+
 /// The words with which the simulator runs seeds of what a mutation is about, or of a scenario.
 fn words(
     patch: &Path,
@@ -177,6 +182,18 @@ enum Outcome {
     Unusable { problem: String },
 }
 
+impl Outcome {
+    /// The same of a run of this scenario, if of any.
+    fn in_scenario(self, name: Option<&str>) -> Self {
+        match (self, name) {
+            (Self::Seed { seed, promise }, Some(name)) => {
+                Self::Seed { seed: format!("{seed} --scenario {name}"), promise }
+            }
+            (other, _) => other,
+        }
+    }
+}
+
 impl fmt::Display for Outcome {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -204,12 +221,13 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
         return Ok(unusable("it does not compile", &built));
     }
     let words_of = |scenario| words(patch, seeds, scenario);
-    let outcome = simulate(copy, &words_of(None))?;
+    let text = fs::read_to_string(patch)?;
+    let outcome = simulate(copy, &words_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
     // Neither those unit tests nor the scenarios have transactions.
     if !is_of_cluster(patch) || is_in(patch, TRANSACTIONS) || !matches!(outcome, Outcome::Missed { .. }) {
         return Ok(outcome);
     }
-    let [package, names] = tests_about(&fs::read_to_string(patch)?);
+    let [package, names] = tests_about(&text);
     let tested = cargo(copy, &["test", "--package", package, "--lib", names])?;
     if let Some(name) = failed_test(&String::from_utf8_lossy(&tested.stdout)) {
         return Ok(Outcome::Test { name });
@@ -220,11 +238,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     for scenario in SCENARIOS {
         match simulate(copy, &words_of(Some(scenario.name)))? {
             Outcome::Missed { .. } => {}
-            Outcome::Seed { seed, promise } => {
-                let seed = format!("{seed} --scenario {}", scenario.name);
-                return Ok(Outcome::Seed { seed, promise });
-            }
-            other => return Ok(other),
+            other => return Ok(other.in_scenario(Some(scenario.name))),
         }
     }
     Ok(outcome)
@@ -367,6 +381,8 @@ mod tests {
         let patches = patches(&workspace).unwrap();
         assert!(patches.len() > 30, "only {} mutations", patches.len());
         for patch in patches {
+            let text = fs::read_to_string(&patch).unwrap();
+            assert!(scenario_of(&text).is_none_or(|name| SCENARIOS.iter().any(|known| known.name == name)));
             let check =
                 Command::new("git").args(["apply", "--check"]).arg(&patch).current_dir(&workspace).output();
             let check = check.unwrap();

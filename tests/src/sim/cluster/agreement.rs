@@ -111,6 +111,13 @@ impl Agreement {
         gone
     }
 
+    /// What was committed of a partition from `end` on is lost with the disks that had it. Says whether there was any.
+    pub(super) fn write_off(&mut self, id: PartitionId, end: Offset) -> bool {
+        let log = self.logs.entry(id).or_default();
+        log.batches.split_off(&end);
+        core::mem::replace(&mut log.end, end) > end
+    }
+
     /// A topic is about to be deleted. A node that learns that late may begin it anew before.
     pub(super) fn let_go(&mut self, topic: TopicId) {
         self.leaving.insert(topic);

@@ -1,6 +1,7 @@
 //! Clients: the product's own client core. Two write to one topic, one reads it all the time, through its leaders or whichever node
 //! answers. In some runs another one lets `topics` come and go.
 
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,13 +54,22 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(index: usize, seed: u64) -> Self {
+        Self::of_nodes(index, index..index + NODES, seed)
+    }
+
+    /// One that is told of one node.
+    pub(super) fn of_node(index: usize, node: usize, seed: u64) -> Self {
+        Self::of_nodes(index, node..node + 1, seed)
+    }
+
+    fn of_nodes(index: usize, nodes: Range<usize>, seed: u64) -> Self {
         let config = ClientConfig {
             client_name: format!("client {index}"),
             request_timeout: ANSWERED_WITHIN,
             ..ClientConfig::default()
         };
         let endpoint = |number: usize| Endpoint { host: format!("node-{}", number % NODES + 1), port: 7092 };
-        let mut core = ClientCore::new(config, (index..index + NODES).map(endpoint).collect(), seed);
+        let mut core = ClientCore::new(config, nodes.map(endpoint).collect(), seed);
         let config = ProducerConfig {
             acks: Acks::All,
             idempotent: true,
@@ -207,10 +217,15 @@ impl World {
 
     /// Every partition is read from its beginning, by somebody who has read nothing yet.
     pub(super) fn read_all(&mut self) {
+        self.clients[READER].reader = WHOLE;
+        self.restart_reader();
+    }
+
+    /// The reader forgets what it has fetched, and goes on where the history has it.
+    pub(super) fn restart_reader(&mut self) {
         let client = &mut self.clients[READER];
         client.core.close_consumer(client.consumer);
         client.consumer = client.core.open_consumer(ConsumerConfig::default());
-        client.reader = WHOLE;
         client.reads.clear();
         self.wake_client(READER, MICROSECOND);
     }

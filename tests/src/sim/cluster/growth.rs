@@ -88,6 +88,10 @@ impl Plan {
         self.growth = Some(Growth { founders, nodes, keeps_three, wish_gap_max, aims });
         self.encrypts = false;
         self.active += random.between(1, 6) * SECOND;
+        // The longest runs, with the most copies, would else spend a third of all time on copying bytes.
+        if self.value_bytes_max > 1_000 {
+            self.wish_gap_max = self.wish_gap_max.max(60 * MILLISECOND);
+        }
         self.in_sync_min = if keeps_three { self.in_sync_min } else { 1 };
         for fault in
             self.faults.iter_mut().filter(|fault| matches!(fault, Fault::RotInLog | Fault::OlderDisk))

@@ -103,11 +103,11 @@ pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item =
     })
 }
 
-/// Committed records that the copies of the topic have, all copies together.
+/// Committed records that the copies of the topic have, and once more those that they have settled; all copies together.
 pub(super) fn records_copied(nodes: &[Node]) -> u64 {
     let ids = partitions(nodes).unwrap_or_default();
     let copies = ids.into_iter().flat_map(|id| copies_of(nodes, id));
-    copies.map(|(_, copy)| copy.high_watermark().get().cast_unsigned()).sum()
+    copies.map(|(_, copy)| (copy.high_watermark().get() + copy.settled_end().get()).cast_unsigned()).sum()
 }
 
 /// What keeps the copies of all topics from being equal, if anything; each partition has at least so many.
@@ -130,4 +130,18 @@ pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
         }
     }
     None
+}
+
+/// What keeps the metadata and the topic from having a leader and so many copies that all name the same voters, if anything.
+pub(super) fn difference_of_voters(nodes: &[Node], copies: usize) -> Option<String> {
+    let Some(topic) = partitions(nodes) else { return Some("no node knows the topic".to_owned()) };
+    topic.into_iter().chain([PartitionId::METADATA]).find_map(|id| {
+        let voters: Vec<_> = copies_of(nodes, id).map(|(_, copy)| copy.voters()).collect();
+        let is_whole = voters.len() == copies
+            && voters
+                .iter()
+                .all(|named| *named == voters[0] && named.is_some_and(|all| all.0.len() == copies))
+            && copies_of(nodes, id).any(|(_, copy)| copy.is_leading());
+        (!is_whole).then(|| format!("the copies of {id} have no leader, or name these voters: {voters:?}"))
+    })
 }

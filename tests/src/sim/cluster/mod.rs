@@ -6,7 +6,7 @@
 //! when), `faults`, `older`, `node` (processes and their turns), `files`, `wires` (the network), `clients`. `agreement` watches what nodes
 //! commit while they do, and `voters` when those change; in the end `judge` compares their copies, and the [history](crate::history) is
 //! judged. In some runs `topics` come and go, and with `growth` nodes and copies do. With `transactions` there are clients that have
-//! such. `scenarios` are known ways in which others lost data.
+//! such. `scenarios` are known ways in which others lost data; in one of them a `recovery` is needed.
 
 mod agreement;
 mod arrival;
@@ -21,6 +21,7 @@ mod judge;
 mod node;
 mod older;
 mod plan;
+mod recovery;
 pub mod scenarios;
 mod shards;
 mod topics;
@@ -65,7 +66,7 @@ const HEALED_WITHIN: u64 = 60 * SECOND;
 /// Clients may have put up more than slow disks take in that time: it is longer while no more than this passes between two
 /// acknowledgements.
 const ACKNOWLEDGED_WITHIN: u64 = 5 * SECOND;
-/// The same between two records that copies get. One that has filled its node's log gets none before all of that is settled.
+/// The same between two records that copies get or settle. One that has filled its node's log gets none before all of that is settled.
 const COPIED_WITHIN: u64 = 20 * SECOND;
 /// Things that may happen before a run counts as stuck.
 const EVENTS_MAX: u64 = 20_000_000;
@@ -124,6 +125,8 @@ enum SimEvent {
     Transact(transactions::Happening),
     /// The scenario goes on.
     Scene { number: usize },
+    /// People look whether the cluster has recovered; then the scenario goes on.
+    Recover { scene: usize },
     /// Nothing goes wrong any more.
     Heal,
     /// It is looked whether all is well.
@@ -191,12 +194,13 @@ struct World {
     effects: Effects<Mail>,
     /// Records that were acknowledged.
     acknowledged: Progress,
-    /// Committed records that copies have, all copies together.
+    /// Records that copies have got and settled, all copies together.
     copied: Progress,
     /// A disk has lost something: another one may hold the only copy of it.
     has_lost: bool,
     /// Of a disk that may be put back to that.
     older: Option<OlderCopy>,
+    recovery: recovery::Recovery,
     met: BTreeMap<&'static str, u64>,
     queue: Queue<SimEvent>,
     trace: Trace,
@@ -285,8 +289,8 @@ impl World {
     fn of_kind(seed: u64, scenario: Option<&'static Scenario>, grows: bool) -> Self {
         let mut topics = Random::new(seed, 0x70b1_c500_0005);
         let mut plan = Plan::draw(&mut Random::new(seed, 0x91a4_0000_0004), &mut topics);
-        if scenario.is_some() {
-            plan.calm();
+        if let Some(scenario) = scenario {
+            plan.calm(scenario);
         }
         plan.encrypts = Random::new(seed, 0x715_0006).chance(250);
         if grows {
@@ -327,6 +331,7 @@ impl World {
             copied: Progress::default(),
             has_lost: false,
             older: None,
+            recovery: recovery::Recovery::default(),
             met: BTreeMap::new(),
             queue: Queue::default(),
             trace: Trace::default(),
@@ -415,6 +420,7 @@ impl World {
             SimEvent::Transact(happening) => return self.transact(happening),
             SimEvent::PutBack => self.put_back_if_noticed(),
             SimEvent::Scene { number } => self.play(number),
+            SimEvent::Recover { scene } => return self.wait_for_recovery(scene),
             SimEvent::Heal => self.heal(),
             SimEvent::Look => return self.look(),
         }

@@ -270,7 +270,8 @@ impl World {
         found.peer_ports =
             (0..shards).map(|shard| if shard == 0 { PEER_PORT } else { free + shard }).collect();
         let ports = found.peer_ports.clone();
-        found.shards = shards::make(booted, admission, seed, &ports, &self.plan);
+        found.shards =
+            shards::make(booted, admission, seed, &ports, &self.plan, self.recovery.take_flag(node));
         let now = found.clocks(self.now);
         found.shards.iter_mut().for_each(|shard| shard.host.begin(now));
         (0..shards).for_each(|shard| self.wake_shard(node, shard));
@@ -424,6 +425,9 @@ impl World {
     }
 
     fn watch(&mut self, node: usize, place: usize) -> Step {
+        if self.recovery.is_given_up(node) {
+            return Ok(());
+        }
         let mut met = Vec::new();
         if self.plan.growth.is_some() {
             let stores = || self.nodes[node].shards.iter().map(|shard| shard.host.inner().store());

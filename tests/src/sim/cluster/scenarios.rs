@@ -7,6 +7,8 @@ use crate::sim::{MILLISECOND, SECOND};
 
 /// Longer than any run.
 const HOUR: u64 = 3_600 * SECOND;
+/// A scene lasts until the cluster has gone on without lost disks.
+const UNTIL_RECOVERED: u64 = u64::MAX;
 
 /// Things that go wrong in a given order.
 #[derive(Debug)]
@@ -123,11 +125,30 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 400, play: |world, _| world.kill_all(10) },
         ],
     },
+    // Two copies that were given up are a majority of the voters that they know, and would only have to hear the epoch of the one that went
+    // on to outvote it.
+    Scenario {
+        name: "lost-disks-come-back",
+        scenes: &[
+            Scene { lasts: 1_500, play: |_, _| {} },
+            Scene { lasts: 900, play: |world, _| world.choose_survivor() },
+            Scene { lasts: 10, play: |world, _| world.lose_most_disks() },
+            Scene { lasts: 2_000, play: |world, _| world.write_off() },
+            Scene { lasts: UNTIL_RECOVERED, play: |world, _| world.accept_loss() },
+            // Until no node accepts a further loss any more.
+            Scene { lasts: 6_000, play: |_, _| {} },
+            Scene { lasts: 1_000, play: |world, _| world.bring_back_lost_disks() },
+            Scene { lasts: 2_500, play: |world, _| world.trouble_survivor() },
+            Scene { lasts: 500, play: |world, _| world.put_away_lost_disks() },
+        ],
+    },
 ];
 
 impl Plan {
     /// Nothing goes wrong by itself.
-    pub(super) fn calm(&mut self) {
+    pub(super) fn calm(&mut self, scenario: &Scenario) {
+        // Topics may be lost with the metadata.
+        self.topics_pass &= scenario.scenes.iter().all(|scene| scene.lasts != UNTIL_RECOVERED);
         self.faults.clear();
         (self.loss, self.cuts, self.retention_bytes) = (0, 0, None);
         self.wish_gap_max = self.wish_gap_max.min(60 * MILLISECOND);
@@ -143,6 +164,9 @@ impl World {
         }
         let Some(scene) = scenario.scenes.get(number) else { return self.heal() };
         (scene.play)(self, self.cast);
+        if scene.lasts == UNTIL_RECOVERED {
+            return self.after(0, SimEvent::Recover { scene: number + 1 });
+        }
         let lasts = self.random.between(scene.lasts, scene.lasts * 3 / 2) * MILLISECOND;
         self.after(lasts, SimEvent::Scene { number: number + 1 });
     }

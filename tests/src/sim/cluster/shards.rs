@@ -31,6 +31,7 @@ pub(super) fn make(
     seed: u64,
     ports: &[u16],
     plan: &Plan,
+    accepts_loss: bool,
 ) -> Vec<Shard> {
     let (node, shards) = (booted.superblock.node_id, ports.len() as u16);
     let leader_epoch = booted.leader_epoch();
@@ -89,7 +90,7 @@ pub(super) fn make(
             software: "simulated".to_owned(),
         };
         let host = host.linked(Links::new(this, peers.clone())).with_former_ends(former_ends.clone());
-        let host = host.with_site(Some(format!("node-{node}")), None);
+        let host = host.with_site(Some(format!("node-{node}")), None).with_loss_accepted(accepts_loss);
         let host = if peers.is_empty() && !is_copy { host.alone_for_now() } else { host };
         made.push(Shard::new(TlsHost::new(host, encryption::of(node, plan.encrypts)), shards));
     }
