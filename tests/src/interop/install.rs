@@ -96,6 +96,16 @@ impl Package {
                 -DincludeScope=runtime -DoutputDirectory=\"$PWD/lib\"
             javac -cp 'lib/*' -d . \"$sources/java/WordCount.java\"",
     };
+    /// The smoke test of Kafka Streams.
+    pub(super) const SMOKE: Self = Self {
+        name: "smoke",
+        has: "Smoke.class",
+        made_of: &["java/smoke/pom.xml", "java/smoke/Smoke.java"],
+        script:
+            "mvn --quiet --batch-mode --file \"$sources/java/smoke/pom.xml\" dependency:copy-dependencies \
+                -DincludeScope=runtime -DoutputDirectory=\"$PWD/lib\"
+            javac -cp 'lib/*' -d . \"$sources/java/smoke/Smoke.java\"",
+    };
     pub(super) const KCAT: Self = Self {
         name: "kcat",
         has: "kcat",

@@ -1,16 +1,19 @@
-//! Exactly once: each client that has transactions copies a topic, and Kafka Streams counts one, while nodes are killed, stopped and cut
-//! off, and they themselves are killed. What is committed of their output is their input: nothing lost, doubled or out of order.
+//! Exactly once: each client that has transactions copies a topic, and Kafka Streams counts one and runs its smoke test, while nodes are
+//! killed, stopped and cut off, and they themselves are killed. What is committed of their output is their input: nothing lost, doubled or out of order.
 
 mod lane;
+mod smoke;
 mod tally;
 mod workers;
 
 use std::time::Duration;
 
 use self::lane::Lane;
+use self::smoke::Smoke;
 use self::workers::{KINDS, Kind};
 use super::Findings;
 use super::error::InteropError;
+use super::install::Package;
 use super::program::Programs;
 use crate::crash::clock::{Stopwatch, now_ms};
 use crate::crash::dice::Dice;
@@ -19,6 +22,8 @@ use crate::skip::skip;
 
 /// Clients wait 30 s for a node that says nothing, a group for a member that was killed, and a virtual machine has to start.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(120);
+/// The smoke test reads all of its outputs, and waits for stragglers.
+const JUDGED_WITHIN: Duration = Duration::from_secs(300);
 /// How long a node is lost, in milliseconds: from less than an election takes to more than a group's session.
 const LOST_MS: [u64; 2] = [300, 8_000];
 
@@ -27,6 +32,7 @@ struct Trial<'a> {
     nodes: &'a mut Nodes,
     network: Option<Network>,
     lanes: Vec<Lane<'a>>,
+    smoke: Option<Smoke<'a>>,
     dice: Dice,
 }
 
@@ -34,13 +40,15 @@ struct Trial<'a> {
 pub fn run(programs: &Programs, lasts: Duration, network: Option<Network>) -> Findings {
     let mut findings = Findings::default();
     let tried = install(programs).and_then(|kinds| {
+        let has_smoke =
+            kinds.iter().any(|kind| kind.counts) && programs.install_more("transactions", &Package::SMOKE)?;
         if network.is_none() {
             match obstacle() {
                 None => return run_within_network(programs, lasts),
                 Some(why) => skip("interop transactions, cut networks", &why),
             }
         }
-        run_on_nodes(programs, &kinds, lasts, network, &mut findings)
+        run_on_nodes(programs, (&kinds, has_smoke), lasts, network, &mut findings)
     });
     findings.take(tried);
     findings
@@ -71,7 +79,7 @@ fn run_within_network(programs: &Programs, lasts: Duration) -> Result<(), Intero
 
 fn run_on_nodes(
     programs: &Programs,
-    kinds: &[&'static Kind],
+    (kinds, has_smoke): (&[&'static Kind], bool),
     lasts: Duration,
     network: Option<Network>,
     findings: &mut Findings,
@@ -83,7 +91,8 @@ fn run_on_nodes(
     let lanes = kinds.iter().map(|kind| Lane::start(programs, kind, &nodes)).collect::<Result<_, _>>();
     let tried = lanes.and_then(|lanes| {
         let dice = Dice::new(now_ms().cast_unsigned(), 0);
-        Trial { nodes: &mut nodes, network, lanes, dice }.run(lasts, findings)
+        let smoke = has_smoke.then(|| Smoke::start(programs, nodes.kafka_brokers(), lasts)).transpose()?;
+        Trial { nodes: &mut nodes, network, lanes, smoke, dice }.run(lasts, findings)
     });
     findings.take(tried);
     findings.take(nodes.look_for_panics().map_err(Into::into));
@@ -114,8 +123,12 @@ impl Trial<'_> {
         while !self.lanes.iter().all(Lane::is_through) {
             self.wait_until_going_on("the end of its input")?;
         }
+        self.work_until(JUDGED_WITHIN, |trial| trial.smoke.as_ref().is_none_or(Smoke::is_judged))?;
         for lane in self.lanes {
             findings.note(lane.finish());
+        }
+        if let Some(smoke) = self.smoke {
+            findings.note(smoke.finish());
         }
         Ok(())
     }
@@ -131,8 +144,10 @@ impl Trial<'_> {
         lost.map_err(InteropError::io("losing a node"))?;
         let half = self.dice.milliseconds(LOST_MS[0], LOST_MS[1]) / 2;
         self.work_until(half, |_| false)?;
-        if let Some(lane) = round.checked_rem(self.lanes.len()) {
-            self.lanes[lane].kill_worker()?;
+        let place = round % (self.lanes.len() + 1);
+        match self.lanes.get_mut(place) {
+            Some(lane) => lane.kill_worker()?,
+            None => self.smoke.iter_mut().try_for_each(Smoke::kill_worker)?,
         }
         self.work_until(half, |_| false)?;
         let back = match loss {
@@ -152,22 +167,22 @@ impl Trial<'_> {
         let stuck = |lanes: &[Lane<'_>]| {
             lanes.iter().zip(&before).position(|(lane, &before)| lane.seen() == before && !lane.is_through())
         };
-        self.work_until(GOES_ON_WITHIN, |lanes| stuck(lanes).is_none())?;
+        self.work_until(GOES_ON_WITHIN, |trial| stuck(&trial.lanes).is_none())?;
         stuck(&self.lanes).map_or(Ok(()), |place| {
             Err(self.lanes[place].wrong(&format!("stands still {GOES_ON_WITHIN:?} after {since}")))
         })
     }
 
     /// Keeps all at work until it is done, or for that long.
-    fn work_until(
-        &mut self,
-        limit: Duration,
-        is_done: impl Fn(&[Lane<'_>]) -> bool,
-    ) -> Result<(), InteropError> {
+    fn work_until(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Result<(), InteropError> {
         let mut tended = Ok(());
         wait_for(limit, || {
-            tended = self.lanes.iter_mut().try_for_each(Lane::tend);
-            tended.is_err() || is_done(&self.lanes)
+            tended = self
+                .lanes
+                .iter_mut()
+                .try_for_each(Lane::tend)
+                .and_then(|()| self.smoke.iter_mut().try_for_each(Smoke::tend));
+            tended.is_err() || is_done(self)
         });
         tended
     }
