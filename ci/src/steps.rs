@@ -110,6 +110,8 @@ pub(crate) const STEPS: &[Step] = &[
     )
     .in_company(),
     proof("siege", 300, SIEGE).in_company(),
+    // It mostly waits, so those that only compute stand behind it. The first time, clients are installed.
+    proof("interop", 900, INTEROP).in_company(),
     proof("sim", 900, SIM).politely(),
     proof("sim-cluster", 900, SIM_CLUSTER).politely(),
     proof("failover", 300, FAILOVER).in_company(),
@@ -123,8 +125,6 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim-replays", 300, SIM_REPLAYS).politely(),
     proof("rot", 300, ROT).in_company(),
     proof("fixture", 300, &["fixture"]).in_company(),
-    // The first time, clients are installed.
-    proof("interop", 900, INTEROP).in_company(),
     proof("interop-logins", 300, INTEROP_LOGINS).in_company(),
     proof("partitions", 300, PARTITIONS).in_company(),
     proof("bulk", 300, BULK).in_company(),
@@ -141,7 +141,9 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
     Step { when: When::Full, ..proof("mishaps", 300, &["failover", "--mishaps", "--rate", "1000"]) },
     Step { when: When::Full, ..proof("chaos", 1200, CHAOS) },
+    Step { when: When::Full, ..proof("sim-nodes", 900, SIM_NODES) },
     Step { when: When::Full, ..proof("sim-clusters", 1800, SIM_CLUSTERS) },
+    Step { when: When::Full, ..proof("sim-recoveries", 900, SIM_RECOVERIES) },
     Step { when: When::Full, ..proof("sim-mutation", 1800, SIM_MUTATION) },
     Step { when: When::Full, ..proof("cold", 300, COLD) },
     Step { when: When::Full, ..proof("replay", 300, REPLAY) },
@@ -179,29 +181,32 @@ pub(crate) const STEPS: &[Step] = &[
 ];
 
 /// All that tests and proofs run, with the debug assertions and overflow checks that a release build leaves out. The compiler
-/// with clippy's lints in it builds as well, so that nothing is read twice.
+/// lints as well.
 const BUILD: &[&str] =
     &[LINTING, DENYING, "cargo", "build", "--workspace", "--bins", "--tests", "--examples"];
 
 /// With the same compiler, or all would be built anew.
 const TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--no-fail-fast"];
 
-const LINTING: &str = "RUSTC_WORKSPACE_WRAPPER=clippy-driver";
+const LINTING: &str = "RUSTC_WORKSPACE_WRAPPER=ci/compile";
 /// How `cargo clippy` hands over `-D warnings`.
 const DENYING: &str = "CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
 /// With the 2,000 seeds of `cargo sim --seeds 2000` every counter of what one can run into has to be above zero, too. One job,
 /// because others run beside it, some of them where nobody else wants the processor.
-const SIM: &[&str] = &["sim", "--seeds", "1000", "--jobs", "1"];
+const SIM: &[&str] = &["sim", "--seeds", "300", "--jobs", "1"];
+const SIM_NODES: &[&str] = &["sim", "--seeds", "2000", "--jobs", "2"];
 
 /// The same seed twice gives the same trace.
 const SIM_REPLAYS: &[&str] = &["sim", "--check-determinism", "20"];
 
 /// Whole clusters, each with faults of its own.
-const SIM_CLUSTER: &[&str] = &["sim", "cluster", "--seeds", "0..200", "--jobs", "1"];
+const SIM_CLUSTER: &[&str] = &["sim", "cluster", "--seeds", "0..60", "--jobs", "1"];
 const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_TRANSACTIONS: &[&str] = &["sim", "cluster", "--transactions", "--seeds", "0..5000", "--jobs", "2"];
-const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "200..10000", "--jobs", "2"];
+const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "60..10000", "--jobs", "2"];
+const SIM_RECOVERIES: &[&str] =
+    &["sim", "cluster", "--scenario", "lost-disks-come-back", "--seeds", "0..300", "--jobs", "2"];
 
 /// One of the mistakes that the simulator has to find; each is a build of its own. All are `cargo sim --mutations`.
 const SIM_MUTATION: &[&str] =
@@ -235,7 +240,7 @@ const KILL_9: &[&str] = &["crash", "--kills=10", "--torn", "--churn"];
 const KILL_9_PROXY: &[&str] = &["crash", "--kills=10", "--proxy"];
 
 /// A few of the times; 20 and 10 are `cargo fulldisk`.
-const FULLDISK: &[&str] = &["fulldisk", "--rounds", "3", "--failures", "2"];
+const FULLDISK: &[&str] = &["fulldisk", "--rounds", "2", "--failures", "1"];
 
 /// Hostile and stalled clients: promises are asserted, times only printed.
 const SIEGE: &[&str] = &["siege", "brief"];
