@@ -275,7 +275,10 @@ impl ShardHost {
         }
         let Some(members) = founding.members(self.catalog.members()) else { return };
         let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);
-        self.log_unasked(&Change::Members { cluster, founder: me.node, members });
+        self.log_unasked(&Change::Members { cluster, founder: me.node, members: members.clone() });
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.is_changing) {
+            self.tell_of_lost_only_copies(&members);
+        }
     }
 
     /// Another node's metadata is offered to one that is in no cluster yet: it learns it.

@@ -307,6 +307,18 @@ impl Look<'_> {
             let advice = format!("keep them for longer: ringmain topic alter {topic} --set retention.ms=…");
             return Some(trouble("records_lost", what, advice));
         }
+        if committed > ends.end {
+            let what = format!(
+                "it has committed offset {committed} of {topic}/{partition}, which ends at {}: if records were lost with their disks, \
+                 it passes over new ones",
+                ends.end
+            );
+            let advice = format!(
+                "stop its consumers, and set it back to where the loss began: ringmain group seek {name} --topic {topic} -p {partition} \
+                 --to OFFSET"
+            );
+            return Some(trouble("beyond_end", what, advice));
+        }
         let lag = share.lag().filter(|&lag| lag > 0)?;
         let group = &self.standing.group;
         if group.state != "Stable" {

@@ -54,6 +54,13 @@ fn a_group_without_consumers_is_told_from_one_that_has_read_all() {
 }
 
 #[test]
+fn a_group_that_has_read_more_than_there_is_has_to_be_set_back() {
+    let mut ahead = standing("Empty", &[]);
+    ahead.shares = vec![share(0, -70, None, 5, 0)];
+    assert_eq!(codes(&ahead), ["beyond_end"]);
+}
+
+#[test]
 fn a_rebalance_names_whoever_it_waits_for() {
     let mut waiting = standing("PreparingRebalance", &["a", "b"]);
     waiting.group.members[0].step = "joined".to_owned();

@@ -5,6 +5,7 @@ mod decommission;
 mod health;
 mod info;
 mod moves;
+mod overrun;
 mod plan;
 mod reassign;
 mod recover;

@@ -9,6 +9,7 @@ use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use uuid::Uuid;
 
 use super::moves::{ASKED_EVERY, list};
+use super::overrun::{is_wholly_lost, set_back};
 use crate::cli::arguments::{BrokerArguments, Format};
 use crate::cli::clock::instant;
 use crate::cli::failure::{Failure, note};
@@ -16,6 +17,7 @@ use crate::cli::output::{Table, write_document, write_text};
 use crate::cli::session::{connect, with_client};
 use crate::cli::time::parse_duration;
 use crate::documents::LossDocument;
+use crate::metadata::catalog::is_internal;
 use crate::plural::counted;
 
 #[derive(Debug, Args)]
@@ -123,7 +125,7 @@ pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Fa
             )?,
             (Format::Text, Err(_)) => {}
         }
-        outcome.map(drop)
+        if outcome? { set_back(&nodes.asked, &loss, format).await } else { Ok(()) }
     })
 }
 
@@ -188,14 +190,24 @@ fn costs(loss: &RecoverResponse) -> String {
         text += "there is no controller: changes of topics, users and permissions that only lost disks had may be lost\n";
     }
     let mut table = Table::new(&["TOPIC", ">PARTITION", "COPIES", "MAY BE LOST"]);
-    for Orphan { topic, index, nodes, end } in &loss.partitions {
-        let lost = end.map_or_else(
-            || "all records that no other node has".to_owned(),
-            |end| format!("records from offset {end} on"),
-        );
+    let (internal, others): (Vec<&Orphan>, Vec<_>) =
+        loss.partitions.iter().partition(|orphan| is_internal(&orphan.topic));
+    for orphan @ Orphan { topic, index, nodes, end } in others.iter().chain(&internal) {
+        let lost = match end {
+            Some(end) => format!("records from offset {end} on"),
+            None if nodes.len() == 1 || is_wholly_lost(orphan, loss) => "all records".to_owned(),
+            None => "all records that no other node has".to_owned(),
+        };
         table.row(vec![topic.clone(), index.to_string(), list(nodes), lost]);
     }
-    if loss.partitions.is_empty() { text } else { text + &table.render() }
+    if loss.partitions.is_empty() {
+        return text;
+    }
+    text += &table.render();
+    if !internal.is_empty() {
+        text += "topics that begin with __ keep the offsets of consumer groups, and transactions: their newest ones may be lost\n";
+    }
+    text + "new records get the offsets of lost ones: stop consumers first, so that their groups can be set back\n"
 }
 
 #[cfg(test)]

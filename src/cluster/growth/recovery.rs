@@ -1,29 +1,38 @@
 //! `cluster recover`: people are told what it costs to go on without [lost disks](crate::cluster::loss), and all nodes accept it at once.
 
 use ringmain_shard::partition::Partition;
+use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::layout::{Orphan, RecoverResponse};
+use tracing::warn;
 
 use super::GrowthPost;
 use super::steward::Recovery;
 use crate::cluster::founding::named;
 use crate::cluster::loss::Acceptance;
 use crate::host::ShardHost;
+use crate::metadata::layout::deciding;
 use crate::peer::{Kind, encode};
 
 impl ShardHost {
     /// Copies of this shard without a leader; shard 0 says the rest, and speaks of partitions that have no copy on this node.
     pub(crate) fn describe_loss(&self) -> RecoverResponse {
-        let emptied = self.replaced_members();
+        let (emptied, away) = (self.replaced_members(), self.members_away());
+        let is_first = self.identity.shard == ShardId(0);
         let is_orphan = |&id: &PartitionId| {
             let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
             if self.catalog.has_copy(self.identity.node, id) {
                 self.owner(id) == self.identity.shard && is_replicated && leader.is_none()
             } else if is_replicated {
                 // Nobody says that a leader is gone with all its followers.
-                self.identity.shard == ShardId(0) && leader.is_none_or(|node| emptied.contains(&node))
+                is_first && leader.is_none_or(|node| emptied.contains(&node))
             } else {
-                self.catalog.copies(id).iter().any(|only| emptied.contains(only))
+                is_first
+                    && self
+                        .catalog
+                        .copies(id)
+                        .iter()
+                        .any(|only| emptied.contains(only) || away.contains(only))
             }
         };
         let orphans: Vec<PartitionId> = self.catalog.partitions().filter(is_orphan).collect();
@@ -51,9 +60,28 @@ impl ShardHost {
                 .filter(|node| *node != self.identity.node)
                 .collect(),
             endpoints: self.native_endpoints(),
-            away: self.members_away(),
+            away,
             emptied,
             partitions: orphans.into_iter().filter_map(orphan).collect(),
+        }
+    }
+
+    /// As the controller: the metadata is about to name these disks. Nobody is asked about a partition whose only copy was on one before.
+    pub(in crate::cluster) fn tell_of_lost_only_copies(&self, members: &[ReplicaId]) {
+        let is_replaced = |member: &&ReplicaId| {
+            self.catalog.members().iter().any(|known| known.node == member.node && known != *member)
+        };
+        for &ReplicaId { node, .. } in members.iter().filter(is_replaced) {
+            let is_lost =
+                |&id: &PartitionId| !self.catalog.is_replicated(id) && self.catalog.has_copy(node, id);
+            let lost: Vec<PartitionId> = self.catalog.partitions().filter(is_lost).collect();
+            if !lost.is_empty() {
+                warn!(
+                    "node {node} has a new disk, and the one before had the only copy of {}: these begin empty at offset 0; set \
+                     consumer groups back there with `ringmain group seek`, or they pass over new records",
+                    deciding::named(&self.catalog, &lost)
+                );
+            }
         }
     }
 

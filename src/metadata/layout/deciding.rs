@@ -109,7 +109,10 @@ pub(crate) fn some_of(names: &[impl AsRef<str>]) -> String {
 
 /// The same of partitions.
 pub(crate) fn named(catalog: &Catalog, ids: &[PartitionId]) -> String {
-    listed(ids.iter().map(|&id| catalog.name_of(id)))
+    // People know their own topics.
+    let mut ids = ids.to_vec();
+    ids.sort_by_key(|&id| catalog.topic_of(id).is_some_and(|topic| topic.is_internal()));
+    listed(ids.into_iter().map(|id| catalog.name_of(id)))
 }
 
 fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
