@@ -151,11 +151,12 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     }
 
     /// First of all, so that the host asks nothing of a connection that it was told is gone, and whatever it asked
-    /// before has been taken in.
+    /// before has been taken in. That includes what it asks of one of them when it hears of another.
     fn deliver_closed(&mut self) -> usize {
         let mut count = 0;
         while let Some((connection, unsent)) = self.connections.poll_closed() {
             self.event(Event::Closed { connection, unsent });
+            self.start_effects();
             count += 1;
         }
         count

@@ -473,3 +473,41 @@ fn a_host_that_panics_takes_only_its_own_loop_down() {
     }
     running.join_panic();
 }
+
+#[test]
+fn what_is_asked_of_a_connection_that_ends_in_the_same_turn_as_another_comes_to_nothing() {
+    let ((accepted, are_accepted), (reset, are_reset)) = (mpsc::channel(), mpsc::channel());
+    let (tell, told) = mpsc::channel();
+    let mut open = Vec::new();
+    let host = Reacting::with(move |event, effects| match event {
+        Event::Accepted { connection, .. } => {
+            open.push(connection);
+            if open.len() == 2 {
+                accepted.send(()).expect("listens");
+                are_reset.recv_timeout(TIMEOUT).expect("both are reset");
+                effects.extend(open.iter().map(|&connection| Effect::Receive { connection, into: None }));
+            }
+        }
+        Event::Closed { connection, unsent } => {
+            open.retain(|other| *other != connection);
+            for &connection in &open {
+                effects.push(Effect::Send {
+                    connection,
+                    segments: vec![Bytes::from_static(b"the other is gone")],
+                });
+                effects.push(Effect::Close { connection });
+            }
+            tell.send(unsent.len()).expect("listens");
+        }
+        _ => {}
+    });
+    let running = Running::start(host, |_| ());
+    let streams = [running.connect(), running.connect()];
+    are_accepted.recv_timeout(TIMEOUT).expect("both are accepted");
+    for stream in streams {
+        socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).expect("a socket");
+    }
+    reset.send(()).expect("listens");
+    assert_eq!([(); 2].map(|()| told.recv_timeout(TIMEOUT)), [Ok(0), Ok(1)]);
+    running.shut_down();
+}

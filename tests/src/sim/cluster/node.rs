@@ -482,7 +482,18 @@ impl World {
             Arrival::Sent { connection, segments } => Event::Sent { connection, segments },
             Arrival::Closed { connection } => {
                 let end = self.nodes[node].shards[place].connections.remove(&connection);
-                let unsent = end.map(|end| self.forget(end)).unwrap_or_default();
+                let mut unsent = end.map(|end| self.forget(end)).unwrap_or_default();
+                // What was asked of it when another one was told to be over comes to nothing, as with the ring.
+                effects.retain_mut(|effect| match effect {
+                    Effect::Send { connection: named, segments } if *named == connection => {
+                        unsent.append(segments);
+                        false
+                    }
+                    Effect::Receive { connection: named, .. } | Effect::Close { connection: named } => {
+                        *named != connection
+                    }
+                    _ => true,
+                });
                 Event::Closed { connection, unsent }
             }
             Arrival::File { token, result } => Event::File { token, result },
