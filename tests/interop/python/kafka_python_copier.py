@@ -1,4 +1,4 @@
-"""kafka-python copies a topic in transactions, and aborts some of them. It ends at an error after which it cannot abort."""
+"""kafka-python copies a topic in transactions, and aborts some of them. It ends at an error after which it cannot go on."""
 
 import faulthandler
 import logging
@@ -7,7 +7,7 @@ import sys
 import time
 
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata
-from kafka.errors import KafkaError
+from kafka.errors import CommitFailedError, KafkaError
 
 RECORDS_MAX = 10
 ABORTED = 0.3
@@ -33,6 +33,11 @@ def copy(consumer, producer, taken, output):
         if random.random() >= ABORTED:
             producer.commit_transaction()
             return True
+    except CommitFailedError:
+        # Version 3.0.12 keeps offsets that the group has refused (`TransactionManager._pending_txn_offset_commits`), and commits them with
+        # its next transaction, with Kafka as well: their records would be skipped. Only a new producer forgets them.
+        producer.abort_transaction()
+        raise
     except KafkaError as error:
         logging.warning("aborting: %r", error)
     producer.abort_transaction()
