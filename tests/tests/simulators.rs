@@ -50,7 +50,7 @@ fn what_others_lost_is_kept() {
 #[test]
 fn a_cluster_whose_nodes_and_copies_come_and_go_loses_nothing() {
     // The last ones have broken a promise before.
-    for seed in (0..8).chain([2665, 2893, 12085, 15604, 22092]) {
+    for seed in (0..8).chain([2665, 2893, 12085, 15604, 22092, 43188]) {
         let outcome = cluster::run_growing(seed);
         assert_eq!(outcome.failure, None, "seed {seed}");
         assert!(outcome.acknowledged > 0, "seed {seed}");

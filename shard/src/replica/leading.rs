@@ -200,6 +200,7 @@ impl Replicas {
         }
         if is_first {
             self.note_change(id, Some(self.node));
+            self.due.insert(id);
         }
         if committed > before {
             self.open.insert(id);
@@ -234,7 +235,9 @@ impl Replicas {
             let node = follower.id.node;
             let is_heard = self.heard.keys().any(|peer| peer.node == node);
             let is_congested = self.congested.contains(&node);
-            let is_there = is_heard && !is_congested;
+            // A copy that this epoch leaves out must not be the only one to know: it could not stand, and would vote for no shorter log.
+            let is_early = !leading.is_confirmed && !voters.0.contains(&follower.id);
+            let is_there = is_heard && !is_congested && !is_early;
             let is_sent = is_there && !follower.replaces;
             follower.was_sent_all &= is_sent;
             let is_arriving = is_moving && !voters.0.contains(&follower.id);
@@ -264,8 +267,8 @@ impl Replicas {
                 Some(Lag::Reading) | None => {}
             }
             // Who is sent nothing for now goes on when there is room, although nothing else happens.
-            is_open |=
-                is_heard && (is_congested || is_throttled || follower.is_open(partition.high_watermark()));
+            is_open |= is_heard
+                && (is_congested || is_early || is_throttled || follower.is_open(partition.high_watermark()));
         }
         if is_open {
             self.open.insert(id);

@@ -104,6 +104,26 @@ fn a_copy_that_is_being_filled_is_known_to_lack_less_and_less() {
 }
 
 #[test]
+fn a_copy_that_an_epoch_leaves_out_hears_of_it_only_when_that_is_committed() {
+    let (now, [me, other]) = (Mono(1), [1, 2].map(copy_on));
+    let (mut store, mut replicas) = follower(now, &Voters(vec![me, other]), 9);
+    let (before, epoch) = (store.partition(ID).unwrap().shape().end_position(), LeaderEpoch(2));
+    store.begin_epoch(ID, epoch, Voters(vec![me]), true).unwrap();
+    replicas.handle_heard(
+        now,
+        ringmain_wire::peer::Peer { node: other.node, shard: ringmain_wire::ids::ShardId(0) },
+    );
+    for is_confirmed in [false, true] {
+        let copy = replicas.copies.get_mut(&ID).unwrap();
+        copy.epoch = epoch;
+        copy.role = Role::Leader(Leading { is_confirmed, ..Leading::new([other].into_iter(), before, now) });
+        replicas.feed::<()>(now, ID, &mut store, &mut Vec::new());
+        let mut sent = core::iter::from_fn(|| replicas.poll_message(&store));
+        assert_eq!(sent.any(|(_, message)| matches!(message.body, Body::Append(_))), is_confirmed);
+    }
+}
+
+#[test]
 fn who_has_to_wait_for_old_records_hears_at_once_that_there_are_some() {
     let (mut store, id) = (store(8 << 20), PartitionId::new(TopicId([1; 16]), PartitionIndex(0)));
     store.create_replica(id);

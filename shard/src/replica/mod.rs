@@ -18,6 +18,7 @@
 //! | A log gives way to the beginning of another only where it lacks that, and keeps its vote. | `LogShape::needs`, `handle_restart` |
 //! | Who deletes records is told so when an entry behind that is committed, which no copy takes before the log start. | `take`, `look_for_deletions` |
 //! | Voters change one at a time, once the start of the leader's epoch is committed. | `look_for_members` |
+//! | A copy without a vote is sent nothing before that. | `feed` |
 //! | Those of a partition that has moved change only by what was decided since its leader was elected. | `may_change_voters` |
 //! | A copy that lost what it had acknowledged gives no vote before it has everything again. | `no_vote`, `look_for_votes` |
 //! | One that may have forgotten a vote acknowledges nothing before all others follow the same leader. | `can_spare`, `note_follows` |
