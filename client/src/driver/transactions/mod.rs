@@ -8,7 +8,7 @@ mod questions;
 
 use std::time::Duration;
 
-use ringmain_wire::native::transactions::Incarnation;
+use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode};
 use tokio::runtime::Handle;
 
 use self::line::Line;
@@ -45,6 +45,8 @@ enum Standing {
     Ended,
     /// It is aborted, unless somebody commits it.
     Open,
+    /// Its commit has not returned, and cannot hold: whoever has given up waiting for it is to be told.
+    Uncommitted,
     /// The broker may have heard that it is to be committed.
     InDoubt,
 }
@@ -93,14 +95,25 @@ impl TransactionalProducer {
     }
 
     /// Brings the last transaction to its end. One that was dropped is aborted. After [`ClientError::CommitUnknown`], or a commit whose
-    /// future was dropped while the broker was asked, it asks again: `Ok` then says that the transaction is committed.
+    /// future was dropped, it gives the outcome of that commit: `Ok` says that the transaction is committed.
     ///
     /// # Errors
-    /// Those of [`Transaction::commit`] where a commit was in doubt, else those of [`Transaction::abort`].
+    /// Those of [`Transaction::commit`] where the outcome of a commit was not told, else those of [`Transaction::abort`].
     pub async fn resolve(&mut self) -> Result<(), ClientError> {
         match self.standing {
             Standing::Ended => Ok(()),
             Standing::Open => self.abort().await,
+            Standing::Uncommitted => {
+                self.abort().await?;
+                let message = Some(
+                    "the transaction is aborted: its commit was given up before it was asked for".to_owned(),
+                );
+                Err(ClientError::Transaction {
+                    id: self.id().to_owned(),
+                    code: TransactionErrorCode::InvalidState,
+                    message,
+                })
+            }
             Standing::InDoubt => self.commit().await,
         }
     }
@@ -126,7 +139,7 @@ impl TransactionalProducer {
             was_asked = true;
         };
         if !was_asked {
-            self.standing = Standing::Open;
+            self.standing = Standing::Uncommitted;
         }
         // An earlier attempt may have been carried out before another producer took the id. An abort that holds proves that none was.
         match self.abort().await {

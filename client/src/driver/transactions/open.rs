@@ -95,22 +95,23 @@ impl<'a> Transaction<'a> {
         self.outbox.borrow().failure().cloned().expect("a failure stays")
     }
 
-    /// Makes all of it count.
+    /// Makes all of it count. Where the future is dropped, as by a time-out, [`TransactionalProducer::resolve`] gives its outcome, or else
+    /// the next [`begin`](TransactionalProducer::begin).
     ///
     /// # Errors
     /// [`ClientError::CommitUnknown`] when it may or may not be committed: [`TransactionalProducer::resolve`] finds out. After any
     /// other nothing of it counts, and it is aborted.
-    pub async fn commit(mut self) -> Result<(), ClientError> {
-        if let Err(failure) = self.flush().await {
-            // What failed first is what has to be told; the next transaction waits for the abort.
-            drop(self.abort().await);
-            return Err(failure);
+    pub fn commit(mut self) -> impl Future<Output = Result<(), ClientError>> + use<'a> {
+        // Here, for the future may be dropped before it is polled.
+        self.producer.standing = Standing::Uncommitted;
+        async move {
+            let outcome = self.flush_and_commit().await;
+            if self.producer.standing == Standing::Uncommitted {
+                // Its failure is told now; the next transaction only waits for the abort.
+                self.producer.standing = Standing::Open;
+            }
+            outcome
         }
-        if !self.has_begun {
-            self.producer.standing = Standing::Ended;
-            return Ok(());
-        }
-        self.producer.commit().await
     }
 
     /// Makes nothing of it count. After its time-out this lets the producer go on.
@@ -121,6 +122,20 @@ impl<'a> Transaction<'a> {
     pub async fn abort(mut self) -> Result<(), ClientError> {
         self.carriers.abort_all();
         self.producer.abort().await
+    }
+
+    async fn flush_and_commit(&mut self) -> Result<(), ClientError> {
+        if let Err(failure) = self.flush().await {
+            self.carriers.abort_all();
+            // What failed first is what has to be told.
+            drop(self.producer.abort().await);
+            return Err(failure);
+        }
+        if !self.has_begun {
+            self.producer.standing = Standing::Ended;
+            return Ok(());
+        }
+        self.producer.commit().await
     }
 
     async fn take(&mut self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
@@ -191,7 +206,7 @@ impl<'a> Transaction<'a> {
 
 impl Drop for Transaction<'_> {
     fn drop(&mut self) {
-        if self.has_begun && self.producer.standing == Standing::Open {
+        if self.has_begun && matches!(self.producer.standing, Standing::Open | Standing::Uncommitted) {
             // Readers wait for its end. Should this come late it names an epoch that is over, and does nothing.
             let (line, holder) = (self.producer.line.clone(), self.producer.holder);
             self.producer.runtime.spawn(async move {
