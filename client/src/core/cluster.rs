@@ -271,6 +271,14 @@ impl Cluster {
         }
     }
 
+    /// Where no other node is known, one topic is asked for again: the answer names all nodes.
+    pub(crate) fn look_for_others(&mut self) {
+        let is_alone = self.asks_leaders() && !self.addresses.has_others();
+        if let Some(entry) = self.topics.values_mut().find(|entry| is_alone && entry.topic.is_some()) {
+            (entry.stale, self.has_stale) = (true, true);
+        }
+    }
+
     /// The node that answers does not know who leads, or does not say.
     pub(crate) const fn handle_no_leaders(&mut self) {
         self.asks_leaders = false;

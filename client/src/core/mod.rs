@@ -65,6 +65,7 @@ use self::producer::{Producer, SentBatch};
 use self::pulse::{Leaders, Pulse};
 use self::request::Requests;
 use self::routes::{NodeShard, Way};
+use self::sending::MetadataRefresh;
 use crate::error::ClientError;
 use crate::security::TlsProblem;
 
@@ -190,18 +191,6 @@ pub struct ClientCore {
     outages: Outages,
     effects: VecDeque<Effect>,
     events: VecDeque<Event>,
-}
-
-#[derive(Debug, Default)]
-struct MetadataRefresh {
-    in_flight: bool,
-    retry_at: Duration,
-    attempts: u32,
-    /// When everything is asked for again, for partitions that others have added.
-    refresh_at: Duration,
-    /// When leaders are asked for again that something does not go straight to, and how often they were in a row.
-    leaders_at: Duration,
-    leaders_asked: u32,
 }
 
 // Getters.

@@ -15,11 +15,28 @@ use super::{ClientCore, Effect, Purpose, Request};
 
 /// How old metadata may become without an error that shows it outdated.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(300);
+/// How often a client that is busy with the only node that it knows asks whether others have joined: that one may leave next.
+const OTHERS_ASKED_EVERY: Duration = Duration::from_secs(5);
 /// How soon leaders are asked for again while something does not go straight to them, and how often that may double.
 const LEADERS_AFTER: Duration = Duration::from_millis(50);
 const LEADERS_DOUBLINGS_MAX: u32 = 8;
 /// Bytes that may wait for a socket before produces without answer wait too; the others are bounded by their answers.
 const TRANSMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// When metadata is asked for.
+#[derive(Debug, Default)]
+pub(super) struct MetadataRefresh {
+    pub(super) in_flight: bool,
+    pub(super) retry_at: Duration,
+    pub(super) attempts: u32,
+    /// When everything is asked for again, for partitions that others have added.
+    pub(super) refresh_at: Duration,
+    /// When a node that is alone is asked whether it still is.
+    pub(super) others_at: Option<Duration>,
+    /// When leaders are asked for again that something does not go straight to, and how often they were in a row.
+    pub(super) leaders_at: Duration,
+    pub(super) leaders_asked: u32,
+}
 
 impl ClientCore {
     /// Does everything that can be done at `now`.
@@ -95,6 +112,12 @@ impl ClientCore {
         if now >= self.metadata.refresh_at {
             self.metadata.refresh_at = now + METADATA_AGE_MAX;
             self.cluster.handle_aged();
+        }
+        // No deadline leads here: an idle client stays idle.
+        if self.metadata.others_at.is_none_or(|at| at <= now)
+            && self.metadata.others_at.replace(now + OTHERS_ASKED_EVERY).is_some()
+        {
+            self.cluster.look_for_others();
         }
         self.look_for_added(now);
         if self.cluster.has_roundabout() && now >= self.metadata.leaders_at {

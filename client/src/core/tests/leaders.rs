@@ -72,6 +72,19 @@ fn a_leader_is_written_to_and_read_from_without_a_detour() {
 }
 
 #[test]
+fn a_client_that_is_busy_with_a_single_node_hears_of_those_that_join() {
+    let (mut world, producer) = start(World::clustered(&NODES[..1], 1, 1));
+    world.broker.nodes = NODES.to_vec();
+    world.advance(MS * 5_000);
+    send(&mut world, producer, 1..2);
+    world.advance(MS * 10);
+    world.broker.move_leader(1);
+    world.lose(NODES[0]);
+    send(&mut world, producer, 2..3);
+    assert!(world.run(MS * 5_000, |world| holds(world, 3)));
+}
+
+#[test]
 fn records_without_acks_keep_to_one_way_and_so_to_their_order() {
     let (mut world, _) = world();
     let producer = world.core.open_producer(ProducerConfig { acks: Acks::None, ..one_by_one() });
