@@ -307,11 +307,11 @@ impl Look<'_> {
             let advice = format!("keep them for longer: ringmain topic alter {topic} --set retention.ms=…");
             return Some(trouble("records_lost", what, advice));
         }
-        if committed > ends.end {
+        if committed > ends.stored_end {
             let what = format!(
                 "it has committed offset {committed} of {topic}/{partition}, which ends at {}: if records were lost with their disks, \
                  it passes over new ones",
-                ends.end
+                ends.stored_end
             );
             let advice = format!(
                 "stop its consumers, and set it back to where the loss began: ringmain group seek {name} --topic {topic} -p {partition} \
@@ -320,6 +320,17 @@ impl Look<'_> {
             return Some(trouble("beyond_end", what, advice));
         }
         let lag = share.lag().filter(|&lag| lag > 0)?;
+        if committed == ends.end && self.since(at) >= STILL_AFTER_MS {
+            let what = format!(
+                "an open transaction holds {topic}/{partition} back at offset {committed}, with {} behind",
+                records(lag)
+            );
+            return Some(trouble(
+                "held_by_transaction",
+                what,
+                "if that lasts, see whose it is: ringmain txn list --open",
+            ));
+        }
         let group = &self.standing.group;
         if group.state != "Stable" {
             return None;

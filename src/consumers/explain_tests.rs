@@ -171,6 +171,16 @@ fn partitions_that_nobody_reads_or_that_lost_records_are_named() {
 }
 
 #[test]
+fn what_stands_behind_an_open_transaction_is_lag_and_may_have_been_read() {
+    let mut held = standing("Stable", &["a"]);
+    held.shares = vec![share(0, 50, Some("a"), 600_000, 0)];
+    held.shares[0].ends.as_mut().unwrap().end = Offset(100);
+    assert_eq!((held.shares[0].lag(), codes(&held)), (Some(50), vec!["held_by_transaction"]));
+    held.shares[0].committed = Some((Offset(150), NOW));
+    assert_eq!(codes(&held), ["well"]);
+}
+
+#[test]
 fn a_group_that_never_rests_is_told_why() {
     let mut restless = standing("Stable", &["a", "b"]);
     restless.shares = vec![share(0, 0, Some("a"), 5, 0)];

@@ -4,6 +4,7 @@
 //! Must never import: anything of this crate that serves, boots or hosts.
 
 mod explain;
+mod held;
 mod seek;
 mod waiting;
 
@@ -16,6 +17,7 @@ use ringmain_client::{
 use ringmain_wire::ids::PartitionId;
 
 pub(crate) use self::explain::{Finding, age, explain};
+pub(crate) use self::held::open_transactions;
 pub(crate) use self::seek::{Move, Place, carry_out, plan};
 pub(crate) use self::waiting::{Unread, first_unread};
 
@@ -55,12 +57,12 @@ impl Share {
     pub(crate) fn lag(&self) -> Option<i64> {
         let (committed, _) = self.committed?;
         let ends = self.ends?;
-        Some((ends.end.get() - committed.max(ends.start).get()).max(0))
+        Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
     }
 
     /// Records that are stored.
     fn stored(&self) -> i64 {
-        self.ends.map_or(0, |ends| ends.end.get() - ends.start.get())
+        self.ends.map_or(0, |ends| ends.stored_end.get() - ends.start.get())
     }
 }
 

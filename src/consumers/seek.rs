@@ -64,7 +64,7 @@ pub(crate) async fn plan(
         let to = match to {
             Start::Beginning => ends.start,
             Start::End => ends.end,
-            Start::Offset(offset) => offset.max(ends.start).min(ends.end),
+            Start::Offset(offset) => offset.max(ends.start).min(ends.stored_end),
             start => client.offset_of(&topic, partition, start).await?,
         };
         let from = committed.get(&(topic.clone(), partition)).copied();

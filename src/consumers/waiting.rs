@@ -29,7 +29,13 @@ impl Unread {
         let lag = share.lag().filter(|&lag| lag > 0)?;
         // What retention has taken has no time any more.
         let offset = share.committed?.0.max(share.ends?.start);
-        Some(Self { topic: share.topic.clone(), partition: share.partition, offset, lag })
+        // Nor can be read what stands behind an open transaction.
+        (offset < share.ends?.end).then(|| Self {
+            topic: share.topic.clone(),
+            partition: share.partition,
+            offset,
+            lag,
+        })
     }
 }
 

@@ -219,9 +219,15 @@ impl ShardHost {
         }
         let timestamp = match position {
             Position::End | Position::KnownEnd => {
-                return Some(self.found_end(partition, here.end_for(isolation)));
+                let (end, stored_end) = (here.end_for(isolation), here.high_watermark());
+                // As `ListedOffset::stored_end` has it.
+                let is_told = isolation == Isolation::Committed && end < stored_end;
+                return Some(self.found(
+                    partition,
+                    Some((end, TimestampMs(if is_told { stored_end.get() } else { -1 }))),
+                ));
             }
-            Position::Start => return Some(self.found_end(partition, here.log_start())),
+            Position::Start => return Some(self.found(partition, Some((here.log_start(), TimestampMs(-1))))),
             Position::EpochEnd(epoch) => return Some(Ok(epoch_end(here, epoch))),
             Position::Nowhere => return Some(self.found(partition, None)),
             Position::LatestTime => match latest_time(here) {
@@ -287,10 +293,6 @@ impl ShardHost {
     fn found_time(&self, search: TimeSearch, found: Option<(Offset, TimestampMs)>) -> Listed {
         let end = self.store.partition(search.partition).map(|partition| partition.end_for(search.isolation));
         self.found(search.partition, found.filter(|(offset, _)| end.is_none_or(|end| *offset < end)))
-    }
-
-    fn found_end(&self, id: PartitionId, end: Offset) -> Listed {
-        self.found(id, Some((end, TimestampMs(-1))))
     }
 
     fn found(&self, id: PartitionId, found: Option<(Offset, TimestampMs)>) -> Listed {

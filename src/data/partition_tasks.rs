@@ -162,7 +162,9 @@ impl ShardHost {
         if self.catalog.topic_of(id).is_none() {
             return Err(self.why_unknown());
         }
-        if self.led_elsewhere(id)?.is_some() {
+        let is_for_any_copy =
+            task == PartitionTask::TellProducers && self.catalog.has_copy(self.identity.node, id);
+        if !is_for_any_copy && self.led_elsewhere(id)?.is_some() {
             return Err(Reason::NotLeader);
         }
         let partition = self.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;

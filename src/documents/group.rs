@@ -190,7 +190,7 @@ impl GroupPartitionDocument {
             partition: share.partition.get(),
             committed_offset: share.committed.map(|(offset, _)| offset.get()),
             committed_at_ms: share.committed.map(|(_, at)| at.get()),
-            end_offset: share.ends.map(|ends| ends.end.get()),
+            end_offset: share.ends.map(|ends| ends.stored_end.get()),
             lag: share.lag(),
             waits_since_ms: share.waits_since.map(TimestampMs::get),
             member: share.member.clone(),

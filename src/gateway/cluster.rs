@@ -15,6 +15,7 @@ use super::callers::By;
 use super::live::{self, Watching};
 use super::problem::Problem;
 use super::{App, traffic};
+use crate::consumers::open_transactions;
 use crate::documents::{HealthDocument, InfoDocument, answers};
 
 /// What rates are measured over at least.
@@ -82,7 +83,7 @@ pub(super) async fn health(
     live::answer(app, by, watching, |caller| async move {
         let client = caller.here.client().await?;
         let (stats, cluster) = tokio::try_join!(client.stats(), client.describe_cluster())?;
-        Ok(HealthDocument::new(&stats, Some(&cluster)))
+        Ok(HealthDocument::new(&stats, Some(&cluster)).with_transactions(open_transactions(client).await))
     })
     .await
 }
@@ -133,7 +134,7 @@ impl Look {
                     topic.partitions.iter().map(|partition| PartitionId::new(topic.id, partition.index));
                 let ends = ids.filter_map(|id| ends.get(&id));
                 let sum = ends.fold((0, 0), |(stored, given), ends| {
-                    (stored + ends.end.get() - ends.start.get(), given + ends.end.get())
+                    (stored + ends.stored_end.get() - ends.start.get(), given + ends.stored_end.get())
                 });
                 (topic.name, sum)
             });

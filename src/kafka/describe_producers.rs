@@ -32,7 +32,10 @@ impl ShardHost {
             let indexes = indexes.filter(|&index| answered.insert((topic.name, index)));
             self.asked_topic(asked, topic.name, indexes.collect())
         }));
-        self.refuse_led_elsewhere(asked.from, &mut topics);
+        // `kafka-transactions find-hanging --broker-id` asks for all copies of a node.
+        self.refuse_led_elsewhere_unless(asked.from, &mut topics, |id| {
+            self.catalog.has_copy(self.identity.node, id)
+        });
         let partitions =
             topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
         let tasks = topics.accepted(partitions.map(|id| (id, PartitionTask::TellProducers)));

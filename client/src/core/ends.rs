@@ -24,14 +24,16 @@ pub(crate) const PARTITIONS_MAX: usize = 128;
 pub struct PartitionEnds {
     /// The first offset that is stored.
     pub start: Offset,
-    /// The offset that the next committed record gets.
+    /// Where it ends for readers: at the first record of an open transaction, or else at `stored_end`.
     pub end: Offset,
+    /// The offset behind the last record that is stored for good, in an open transaction or not.
+    pub stored_end: Offset,
 }
 
 impl PartitionEnds {
     /// For programs that test what they make of them.
     pub const fn new(start: Offset, end: Offset) -> Self {
-        Self { start, end }
+        Self { start, end, stored_end: end }
     }
 }
 
@@ -153,7 +155,9 @@ fn decode(body: &[u8], partitions: usize) -> Result<Ends, ClientError> {
         return Err(ClientError::Protocol { violation: "offsets of other partitions than asked for" });
     }
     let ends = answer.parts.chunks_exact(2).map(|ends| match ends.iter().find(|found| found.error != 0) {
-        None => Ok(PartitionEnds { start: ends[0].offset, end: ends[1].offset }),
+        None => {
+            Ok(PartitionEnds { start: ends[0].offset, end: ends[1].offset, stored_end: ends[1].stored_end() })
+        }
         Some(failed) => Err(ErrorCode::from_number(failed.error).unwrap_or(ErrorCode::Internal)),
     });
     Ok(ends.collect())
@@ -179,7 +183,7 @@ mod tests {
     fn each_partition_has_both_ends_or_the_error_of_either() {
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let parts = vec![listed(0, 3), listed(0, 9), listed(0, 0), listed(unknown.number(), -1)];
-        let ends = PartitionEnds { start: Offset(3), end: Offset(9) };
+        let ends = PartitionEnds::new(Offset(3), Offset(9));
         assert_eq!(decoded(parts.clone(), 2), Ok(vec![Ok(ends), Err(unknown)]));
         assert!(decoded(parts, 3).is_err(), "an answer about two partitions to a question about three");
     }

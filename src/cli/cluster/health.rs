@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ringmain_client::{Client, TransactionDescription};
 
 use crate::cli::arguments::{BrokerArguments, Format};
 use crate::cli::clock::instant;
@@ -11,6 +10,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::{write_document, write_text};
 use crate::cli::session::{if_known, with_client};
 use crate::cli::time::parse_duration;
+use crate::consumers::open_transactions;
 use crate::documents::HealthDocument;
 use crate::plural::counted;
 
@@ -20,8 +20,6 @@ const EXIT_UNHEALTHY: u8 = 10;
 const ASKED_EVERY: Duration = Duration::from_millis(200);
 /// A broker has so long to answer the last of them.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// So long the coordinators of transactions are waited for.
-const TRANSACTIONS_WITHIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -48,7 +46,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
             let (stats, cluster) = (client.stats().await?, if_known(client.describe_cluster().await)?);
             let under_way = if_known(client.layout(false).await)?.unwrap_or_default().under_way;
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
-            Ok(health.with_transactions(open_transactions(client).await))
+            Ok(health.with_transactions(open_transactions(&client).await))
         });
         let is_fine = asked.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {
@@ -71,13 +69,6 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     let problems = counted(health.problems.len(), "problem");
     let words = format!("node {} is not healthy: {problems}", health.node);
     Err(Failure::with_exit(EXIT_UNHEALTHY, "unhealthy", words))
-}
-
-/// None where they cannot be listed at once: by an older broker, for this user, or while coordinators are loading.
-async fn open_transactions(client: Client) -> Vec<TransactionDescription> {
-    let client = client.with_group_patience(Duration::ZERO);
-    let listed = tokio::time::timeout(TRANSACTIONS_WITHIN, client.list_transactions(true)).await;
-    listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// The same broker, which may take no longer than what is left until `until`.

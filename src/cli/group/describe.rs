@@ -55,7 +55,7 @@ fn render(standing: &GroupStatus, now_ms: i64) -> String {
                 share.topic.clone(),
                 share.partition.to_string(),
                 number(share.committed.map(|(offset, _)| offset.get())),
-                number(share.ends.map(|ends| ends.end.get())),
+                number(share.ends.map(|ends| ends.stored_end.get())),
                 number(share.lag()),
                 waiting.unwrap_or_else(|| "-".to_owned()),
                 share.member.clone().unwrap_or_else(|| "-".to_owned()),

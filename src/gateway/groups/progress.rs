@@ -75,9 +75,11 @@ pub(in crate::gateway) async fn commit(
     let Some(ends) = ends.get(&id) else {
         return Err(Problem::unavailable(unknown_ends(&topic, partition)));
     };
-    if next > ends.end {
-        let detail =
-            format!("{topic}/{partition} ends before offset {}: the group would skip what comes", ends.end);
+    if next > ends.stored_end {
+        let detail = format!(
+            "{topic}/{partition} ends before offset {}: the group would skip what comes",
+            ends.stored_end
+        );
         return Err(Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, "offset_out_of_range", detail));
     }
     let offset = GroupOffset {

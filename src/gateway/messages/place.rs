@@ -139,7 +139,7 @@ impl Selection {
             let next = match &self.from {
                 From::After(places) => {
                     let next = places.get(&index.get()).copied().unwrap_or_default();
-                    Offset(next).max(ends.start).min(ends.end)
+                    Offset(next).max(ends.start).min(ends.stored_end)
                 }
                 From::Everywhere(Start::Beginning) => ends.start,
                 From::Everywhere(Start::End) => ends.end,
@@ -151,12 +151,12 @@ impl Selection {
                 From::Everywhere(time @ Start::Time(_)) => {
                     let next = client.offset_of(topic, index, *time).await?;
                     // Records may have come since the ends were asked for.
-                    ends.end = ends.end.max(next);
+                    ends.stored_end = ends.stored_end.max(next);
                     next
                 }
             };
-            check(topic, index, next, ends.start..=ends.end)?;
-            places.insert(index, Reading { next, end: ends.end });
+            check(topic, index, next, ends.start..=ends.stored_end)?;
+            places.insert(index, Reading { next, end: ends.end.max(next) });
         }
         Ok(places)
     }

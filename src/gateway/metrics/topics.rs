@@ -61,7 +61,7 @@ pub(super) fn write(
             let id = PartitionId::new(topic.id, partition.index);
             let ends = ends.get(&id).copied();
             sums = sums.zip(ends).map(|((records, appended), ends)| {
-                (records + ends.end.get() - ends.start.get(), appended + ends.end.get())
+                (records + ends.stored_end.get() - ends.start.get(), appended + ends.stored_end.get())
             });
             rows.push(Row {
                 labels: format!("{},{}", label("partition", partition.index), of_topic),
@@ -100,7 +100,7 @@ pub(super) fn write(
 fn write_partitions(exposition: &mut Exposition, rows: &[Row]) {
     type Value = fn(&Row) -> Option<i64>;
     let families: [(&str, &str, Value); 7] = [
-        ("current_offset", "The offset of the next record.", |row| Some(row.ends?.end.get())),
+        ("current_offset", "The offset of the next record.", |row| Some(row.ends?.stored_end.get())),
         ("oldest_offset", "The first offset that is stored.", |row| Some(row.ends?.start.get())),
         ("leader", "The node that leads the partition; -1 where none does.", |row| {
             Some(row.standing?.leader.map_or(-1, |leader: NodeId| leader.get().into()))

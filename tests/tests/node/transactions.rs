@@ -1,5 +1,7 @@
 //! Transactions of the native client on whole nodes.
 
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
 use ringmain_client::blocking::{Client, Transaction, TransactionalProducer};
@@ -95,11 +97,19 @@ fn only_what_is_committed_is_read() {
 
 #[test]
 fn an_open_transaction_holds_readers_back_until_an_operator_aborts_it() {
-    on_a_node(|client, _| {
+    on_a_node(|client, address| {
         let mut producer = producer(client, LONG);
         let open = stored(&mut producer, 1, "open");
         post(client, "out", "behind");
         assert_eq!(end(client), Offset(0));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let ends = runtime.block_on(async {
+            let client = ringmain_client::Client::connect(address, ClientConfig::default()).await?;
+            client.ends(&client.metadata(Some(vec!["out".to_owned()])).await?).await
+        });
+        let ends: Vec<_> =
+            ends.unwrap().values().map(|ends| (ends.end.get(), ends.stored_end.get())).collect();
+        assert_eq!(ends, [(0, 2), (0, 0)]);
         let described = client.describe_transaction(ID).unwrap();
         assert_eq!((&*described.state, &*described.topics[0].name), ("Ongoing", "out"));
         assert_eq!(client.list_transactions(true).unwrap().len(), 1);
@@ -172,6 +182,38 @@ fn offsets_count_with_their_transaction_and_a_group_passes_markers() {
             committed("mail")
         };
         wait(look, |&sum| sum == end(client).get());
+    });
+}
+
+#[test]
+fn the_outcome_of_a_commit_that_is_given_up_is_told_afterwards() {
+    on_a_node(|client, address| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let client = ringmain_client::Client::connect(address, ClientConfig::default()).await.unwrap();
+            let mut producer =
+                client.transactional_producer(ID, LONG, ProducerConfig::default()).await.unwrap();
+            // Nothing else runs on this thread during one poll, so the commit comes no further than to its first request.
+            for (value, is_stored, is_polled) in
+                [("never polled", true, false), ("not stored", false, true), ("asked for", true, true)]
+            {
+                let mut transaction = producer.begin().await.unwrap();
+                transaction
+                    .send("out", &ProduceRecord::new(value).partition(PartitionIndex(0)))
+                    .await
+                    .unwrap();
+                if is_stored {
+                    transaction.flush().await.unwrap();
+                }
+                let mut commit = Box::pin(transaction.commit());
+                if is_polled {
+                    assert!(poll_fn(|context| Poll::Ready(commit.as_mut().poll(context))).await.is_pending());
+                }
+                drop(commit);
+                assert_eq!(producer.resolve().await.is_ok(), is_stored && is_polled, "{value}");
+            }
+        });
+        assert_eq!(values(client, 0, 1), ["asked for"]);
     });
 }
 

@@ -303,7 +303,7 @@ bodies! {
         pub error: u16,
         /// The offset; -1 when no record is that late.
         pub offset: Offset,
-        /// That record's timestamp; -1 for the ends or when there is none.
+        /// That record's timestamp; -1 for the ends or when there is none. But see [`ListedOffset::stored_end`].
         pub timestamp: TimestampMs,
         /// Leader epoch of that offset; -1 when there is none.
         pub leader_epoch: LeaderEpoch,
@@ -408,7 +408,15 @@ impl CreateTopicRequest {
     }
 }
 
-/// In [`ListOffsetsPart::timestamp`]: the high watermark.
+impl ListedOffset {
+    /// Of an answer to [`TIMESTAMP_END`]: the high watermark. Where an open transaction makes that another offset than the end, it stands
+    /// in `timestamp`, which an end has no use for: a body cannot gain a field.
+    pub fn stored_end(&self) -> Offset {
+        self.offset.max(Offset(self.timestamp.get()))
+    }
+}
+
+/// In [`ListOffsetsPart::timestamp`]: the end for readers, which is the high watermark unless a transaction is open.
 pub const TIMESTAMP_END: TimestampMs = TimestampMs(-1);
 /// In [`ListOffsetsPart::timestamp`]: the log start.
 pub const TIMESTAMP_START: TimestampMs = TimestampMs(-2);

@@ -171,7 +171,7 @@ async fn committed(
 
 /// The place of a group whose records may have gone.
 fn within(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -> Offset {
-    let found = offset.max(ends.start).min(ends.end);
+    let found = offset.max(ends.start).min(ends.stored_end);
     if found != offset {
         tracing::warn!(
             "{topic}/{partition} does not hold offset {offset} any more: the group goes on at {found}"

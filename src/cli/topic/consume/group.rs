@@ -130,7 +130,8 @@ impl Reading<'_> {
                     let group = self.group;
                     let words = format!(
                         "the group has given this consumer no partitions yet: `ringmain group explain {group}` says whom it waits for, \
-                         and `ringmain cluster health` whether nodes are missing"
+                         `ringmain txn list --open` whether a transaction has its offsets, and `ringmain cluster health` whether nodes are \
+                         missing"
                     );
                     note(self.format, "group_waits", &words);
                 }

@@ -70,7 +70,9 @@ impl Production<'_> {
             committed = transaction.commit() => match committed {
                 Ok(()) => return Ok(()),
                 Err(error @ ClientError::CommitUnknown { .. }) => Failure::from(error),
-                Err(error) => return Err(explain(error).followed_by(aborted)),
+                Err(error @ ClientError::Transaction { .. }) => return Err(explain(error).followed_by(aborted)),
+                // Then the abort may have been refused, too.
+                Err(error) => return Err(Failure::from(error).followed_by("; nothing of the transaction counts, and it may be open until its time-out")),
             },
             () = self.interrupts.next() => {
                 Failure::failed("commit_unknown", "interrupted: the transaction may or may not be committed")
@@ -93,7 +95,8 @@ fn explain(error: ClientError) -> Failure {
         ClientError::Transaction { id, code: TransactionErrorCode::Fenced, .. } => {
             let words =
                 format!("the time-out of {id:?} is over, or somebody else has taken the id or ended it");
-            Failure::failed("fenced", words).hint("--transaction-timeout gives more time")
+            Failure::failed("fenced", words)
+                .hint("if it was the time-out, --transaction-timeout gives more time")
         }
         _ => error.into(),
     }
