@@ -9,9 +9,11 @@
 //! no copy here), `watermarks` (readers at the end of a copy), `clients` (those that go there themselves), `listing` (those that ask for
 //! all topics), `knowledge` (topics that others may have deleted), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
 //! (what people are told), `room` (what producers are told of full disks), `loss` (most disks are lost), `returned` (one that its cluster has gone
-//! on without), `set_back` (one that is an older copy), `growth` (nodes that come and go, partitions that move).
+//! on without), `set_back` (one that is an older copy), `certainty` (answers that only a leader may give),
+//! `growth` (nodes that come and go, partitions that move).
 
 pub(crate) mod behind;
+pub(crate) mod certainty;
 mod clients;
 mod copies;
 mod distant;

@@ -94,6 +94,11 @@ impl Pending {
         self.places.range(first..).map(|(place, _)| place).take_while(move |(of, ..)| of == group)
     }
 
+    /// The last one for each partition of a group, with its topic.
+    pub(super) fn last_of(&self, group: &Name) -> impl Iterator<Item = (&str, &Committed)> {
+        self.of(group).filter_map(|place| Some((place.1.as_str(), &self.places.get(place)?.last()?.1)))
+    }
+
     /// The last one for each partition.
     pub(super) fn last(&self) -> impl Iterator<Item = (&OffsetPlace, &Committed)> {
         self.places.iter().filter_map(|(place, waiting)| Some((place, &waiting.last()?.1)))

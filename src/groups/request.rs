@@ -91,6 +91,11 @@ impl Request {
         })
     }
 
+    /// Whether it asks for offsets that somebody goes on from.
+    pub(super) const fn wants_stable(&self) -> bool {
+        matches!(self, Self::FetchOffsets(FetchOffsets { wants_stable: true, .. }))
+    }
+
     /// How much it takes to answer, in steps of about a microsecond.
     pub fn steps(&self) -> usize {
         match self {

@@ -138,7 +138,10 @@ impl Coordinator {
             let begin = last.map_or(0, |last| groups.partition_point(|name| name <= last));
             return groups[begin..].iter().take(GROUPS_AT_ONCE).cloned().collect();
         }
-        self.groups.range::<Name, _>(behind).take(GROUPS_AT_ONCE).map(|(name, _)| name.clone()).collect()
+        // A group may have nothing but what waits for a transaction.
+        let waiting = self.pending.last().map(|((name, ..), _)| name).filter(|name| last < Some(*name));
+        let held = self.groups.range::<Name, _>(behind).take(GROUPS_AT_ONCE).map(|(name, _)| name);
+        held.chain(waiting).collect::<BTreeSet<&Name>>().into_iter().take(GROUPS_AT_ONCE).cloned().collect()
     }
 
     /// Writes down what news mean for these groups.
@@ -208,7 +211,7 @@ impl Coordinator {
 
     fn offsets_of(&self, group: &Name) -> impl Iterator<Item = (&str, &Committed)> {
         let offsets = self.groups.get(group).into_iter().flat_map(|group| group.offsets.iter());
-        offsets.map(|(topic, _, committed)| (topic, committed))
+        offsets.map(|(topic, _, committed)| (topic, committed)).chain(self.pending.last_of(group))
     }
 
     /// What is on its way into the log for a topic, or waits there for its transaction.

@@ -13,7 +13,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
-use super::rules::{self, NewId, PARTITIONS_MAX, Verdict};
+use super::rules::{self, NewId, PARTITIONS_MAX, TOPICS_MAX, Verdict};
 use super::transaction::{State, Transaction};
 use super::{Name, record};
 
@@ -160,7 +160,10 @@ impl Entry {
         for asked in self.asked.iter_mut().skip(1) {
             let Wish::Enrol { holder, topics, only_checks: false } = &asked.wish else { break };
             count += topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
-            if *holder != next.holder || count > PARTITIONS_MAX {
+            if *holder != next.holder
+                || count > PARTITIONS_MAX
+                || next.topics.len() + topics.len() > TOPICS_MAX
+            {
                 break;
             }
             next.add(topics);

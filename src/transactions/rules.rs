@@ -12,6 +12,8 @@ use super::transaction::{State, Transaction};
 const TIMEOUT_MS_MAX: u32 = 15 * 60 * 1_000;
 /// Partitions of one transaction: all of them stand in each of its records.
 pub(super) const PARTITIONS_MAX: usize = 50_000;
+/// And its topics: with the longest names a record stays below 1 MiB. One that the log never takes would block its id.
+pub(super) const TOPICS_MAX: usize = 2_500;
 /// No producer is given this epoch: it is there to fence the last one that was.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX);
 
@@ -147,7 +149,7 @@ fn enrol(
     let mut next =
         Transaction { before: None, state: State::Ongoing, started, updated: now, ..known.clone() };
     next.add(topics);
-    if next.partition_count() > PARTITIONS_MAX {
+    if next.partition_count() > PARTITIONS_MAX || next.topics.len() > TOPICS_MAX {
         Err(Code::InvalidRequest)
     } else {
         Ok(Verdict::GrantedWith(next))

@@ -11,6 +11,7 @@ use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as C
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::coordinator::{Coordinator, Delivery};
+use super::rules;
 use super::transaction::Transaction;
 use super::{State, partition_of, record};
 
@@ -261,6 +262,20 @@ fn partitions_that_are_enrolled_at_once_take_one_record() {
     (0..9).for_each(|index| world.coordinator.handle(world.now, 0, ID, enrol(holder, index, false)));
     world.pass(Duration::ZERO);
     assert_eq!((world.answers.len(), world.end), (9, Offset(2)));
+}
+
+#[test]
+fn a_transaction_takes_no_more_topics_than_a_record_holds() {
+    let mut world = World::new();
+    let holder = world.holder(INIT);
+    for number in 0..=rules::TOPICS_MAX as u128 {
+        let (name, id) = ("t".repeat(249), TopicId(number.to_be_bytes()));
+        let topics = vec![TransactionTopic { name, id, partitions: vec![PartitionIndex(0)] }];
+        world.coordinator.handle(world.now, 0, ID, Wish::Enrol { holder, topics, only_checks: false });
+    }
+    world.pass(Duration::ZERO);
+    assert_eq!(world.answers.len(), rules::TOPICS_MAX + 1);
+    assert_eq!(world.coordinator.list(world.now.wall, true)[0].topics.len(), rules::TOPICS_MAX);
 }
 
 #[test]

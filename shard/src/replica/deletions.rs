@@ -30,9 +30,9 @@ impl Replicas {
             return false;
         };
         let (end, known_upto) = (partition.end(), partition.forgotten_upto());
-        // Who has no records has none that was deleted.
-        let may_go_on =
-            end == partition.log_start() || copy.heard_from.is_some_and(|(_, heard_in)| heard_in == epoch);
+        // Who has no records has none that was deleted; but it may wait for a marker, which goes as deletions do.
+        let has_nothing = end == partition.log_start() && partition.transactions().open().next().is_none();
+        let may_go_on = has_nothing || copy.heard_from.is_some_and(|(_, heard_in)| heard_in == epoch);
         let hears = end >= forgotten_upto
             || may_go_on
                 && (forgotten_upto <= known_upto || store.note_forgotten(id, forgotten_upto).is_ok());

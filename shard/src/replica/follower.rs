@@ -14,6 +14,7 @@ use super::entries::entries_behind;
 use super::in_sync::Pace;
 use super::message::{Append, Body, Entry, Restart};
 use super::position::Position;
+use super::roll_call::Calls;
 use super::status::Said;
 
 /// Bytes of batches of one partition that a follower may owe an answer for.
@@ -63,6 +64,7 @@ pub(super) struct Follower {
     /// What it said of earlier rounds was of a log that it no longer has.
     pub(super) counts_from: u32,
     pub(super) asked: Asked,
+    pub(super) calls: Calls,
 }
 
 /// Whether a follower was asked if it has what it was sent. On a slow link that may be under way for long, and is sent again only to
@@ -118,6 +120,7 @@ impl Follower {
             replaces: false,
             counts_from: 0,
             asked: Asked::No,
+            calls: Calls::default(),
         }
     }
 
@@ -157,7 +160,8 @@ impl Follower {
     /// Whether it has owed an answer, or had no room, for too long.
     pub(super) fn is_overdue(&self, now: Mono) -> bool {
         let within = if self.lacks_room { self.room_within } else { ANSWERED_WITHIN };
-        (!self.unanswered.is_empty() || self.is_unheard()) && now.since(self.answered) > within
+        (!self.unanswered.is_empty() || self.is_unheard() || self.calls.is_owed())
+            && now.since(self.answered) > within
     }
 
     pub(super) fn ask_overdue(&mut self, now: Mono) {
@@ -333,5 +337,6 @@ impl Follower {
             || self.told_high_watermark < high_watermark
             || self.is_new
             || self.is_unheard()
+            || self.calls.is_owed()
     }
 }

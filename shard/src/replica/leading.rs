@@ -33,13 +33,22 @@ pub(super) struct Leading {
     first_round: u32,
     /// Copies that have said that they are damaged, and which other voters have not answered since.
     pub(super) unheard: BTreeMap<ReplicaId, BTreeSet<ReplicaId>>,
+    /// How often it has asked whether it still leads.
+    pub(super) roll_calls: u64,
 }
 
 impl Leading {
     /// Over `others`, whose logs probably go as far as `before`.
     pub(super) fn new(others: impl Iterator<Item = ReplicaId>, before: Position, now: Mono) -> Self {
         let followers = others.map(|id| Follower::new(id, before, now)).collect();
-        Self { is_confirmed: false, since: now, followers, first_round: 0, unheard: BTreeMap::new() }
+        Self {
+            is_confirmed: false,
+            since: now,
+            followers,
+            first_round: 0,
+            unheard: BTreeMap::new(),
+            roll_calls: 0,
+        }
     }
 
     /// What was sent to copies on `node` may be lost. False when there are none.
@@ -240,6 +249,9 @@ impl Replicas {
             let is_there = is_heard && !is_congested && !is_early;
             let is_sent = is_there && !follower.replaces;
             follower.was_sent_all &= is_sent;
+            if is_sent {
+                follower.call(leading.roll_calls);
+            }
             let is_arriving = is_moving && !voters.0.contains(&follower.id);
             while is_sent
                 && (!is_arriving || self.throttle.is_free(now))

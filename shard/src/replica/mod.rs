@@ -27,11 +27,12 @@
 //!
 //! Reading order: `position` (logs compared), `message`, this file (the copies of a shard), `election`, `leading`, `follower`, `entries`,
 //! `following`, `room`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`, `balance`,
-//! `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `crowd`, `loss`.
+//! `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `crowd`, `loss`, `roll_call`.
 
 pub mod message;
 pub mod moves;
 pub mod position;
+pub mod roll_call;
 pub mod status;
 
 mod balance;
@@ -345,6 +346,7 @@ impl Replicas {
             Body::Appended { round, answer } => {
                 self.handle_answer(now, (id, epoch, from), round, answer, store);
                 self.note_follows(now, (id, epoch, from), round, store);
+                self.note_attendance((id, epoch, from), round, answer);
             }
             Body::AskVote { position, is_real } => {
                 self.note_ahead(id, from, position, store);

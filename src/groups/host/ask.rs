@@ -145,8 +145,7 @@ impl ShardHost {
         let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else {
             // Metadata may be behind without this node knowing it, and who is told of no offsets reads all records again: the controller
             // has to say whether there is a log.
-            let has_to_be_sure = matches!(&request, Request::FetchOffsets(fetch) if fetch.wants_stable);
-            if request.begins_group() || has_to_be_sure && self.cluster.is_some() {
+            if request.begins_group() || request.wants_stable() && self.cluster.is_some() {
                 self.groups.topic_creation.questions.push((number, place, request));
             } else if self.may_lack_topics() {
                 // There may be a log, of which this node has not heard.
@@ -225,13 +224,16 @@ impl ShardHost {
             return;
         };
         if let Err(error) = seat.serving() {
+            if let Request::EndTransaction(marker) = &ask {
+                self.groups.note_missed(partition, marker);
+            }
             self.answer_asker(asker, ask.refuse(error));
             return;
         }
         let Some(coordinator) = seat.coordinator() else { return };
         self.groups.tickets += 1;
         let ticket = Ticket(self.groups.tickets);
-        self.groups.askers.insert(ticket, asker);
+        self.groups.askers.insert(ticket, (asker, ask.wants_stable()));
         coordinator.set_room(GROUPS_BYTES_MAX.saturating_sub(held));
         coordinator.set_may_lack_topics(may_lack_topics);
         coordinator.handle(now, ticket, ask, &topics);

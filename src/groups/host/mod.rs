@@ -5,6 +5,7 @@
 //! start, then its coordinator serves.
 
 mod ask;
+mod certainty;
 mod elsewhere;
 mod list;
 mod pieces;
@@ -19,9 +20,11 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, MemoryOwner};
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionIndex, ShardId, TimestampMs, TopicId};
 
 use self::ask::TopicCreation;
+use self::certainty::Told;
 pub(crate) use self::elsewhere::WaitingForGroup;
 use self::list::Lists;
 use self::pieces::Pieces;
@@ -29,6 +32,7 @@ use self::seat::Seat;
 pub(crate) use self::seat::SeatId;
 use super::member_ids::{MemberIds, SEED_STEP};
 use super::{Allowance, AppendNumber, Coordinator, GroupError, GroupSettings, Ticket, TopicChange};
+use crate::cluster::certainty::Uncertain;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Post;
@@ -73,7 +77,9 @@ pub(crate) struct Groups {
     touched: BTreeSet<PartitionIndex>,
     /// When a coordinator wants to be told the time.
     deadline: Option<Mono>,
-    askers: BTreeMap<Ticket, Asker>,
+    /// With whether they want offsets to go on from.
+    askers: BTreeMap<Ticket, (Asker, bool)>,
+    uncertain: Uncertain<Told>,
     tickets: u64,
     post: Post<GroupPost>,
     lists: Lists,
@@ -90,6 +96,8 @@ pub(crate) struct Groups {
     growths: Vec<(TimestampMs, TopicChange)>,
     /// Partitions may have come, or be led by others than before.
     has_moved: bool,
+    /// Seats whose partitions may have a marker that nobody will tell them of: they are read anew.
+    outdated: BTreeSet<PartitionIndex>,
     seats_opened: u64,
     topic_creation: TopicCreation,
     is_closing: bool,
@@ -111,6 +119,7 @@ impl Groups {
             touched: BTreeSet::new(),
             deadline: None,
             askers: BTreeMap::new(),
+            uncertain: Uncertain::default(),
             tickets: 0,
             post: Post::new(shards),
             lists: Lists::default(),
@@ -120,6 +129,7 @@ impl Groups {
             deletions: BTreeMap::new(),
             growths: Vec::new(),
             has_moved: true,
+            outdated: BTreeSet::new(),
             seats_opened: 0,
             topic_creation: TopicCreation::default(),
             is_closing: false,
@@ -134,7 +144,7 @@ impl Groups {
             || !self.has_passed_all_on()
             || self.pieces.is_any_left();
         let news = has_news.then_some(Mono(0));
-        let deadlines = [news, self.deadline];
+        let deadlines = [news, self.deadline, self.uncertain.deadline()];
         if self.is_closing { None } else { deadlines.into_iter().flatten().min() }
     }
 
@@ -177,6 +187,15 @@ impl Groups {
     /// Partitions have come, or are led by others than before.
     pub(crate) fn note_moved(&mut self) {
         self.has_moved = true;
+    }
+
+    /// A marker may be in the log although the groups of that partition have not heard of it. A coordinator sends its own until they have;
+    /// an operator's second one finds nothing open, and is not written.
+    pub(crate) fn note_missed(&mut self, partition: PartitionIndex, marker: &Marker) {
+        if marker.position().is_none() {
+            self.outdated.insert(partition);
+            self.has_moved = true;
+        }
     }
 
     /// Keeps a change in mind for coordinators that begin later.
@@ -334,6 +353,7 @@ impl ShardHost {
                 break;
             }
         }
+        self.poll_uncertain_offsets(now.mono);
         self.poll_group_post(effects);
     }
 

@@ -201,9 +201,13 @@ impl ShardHost {
         }
         while self.append_groups(now, id, &mut seat) {}
         while let Some((ticket, answer)) = seat.coordinator().and_then(Coordinator::poll_answer) {
-            if let Some(asker) = self.groups.askers.remove(&ticket) {
-                self.groups.pieces.note_answer(&answer);
-                self.answer_asker(asker, answer);
+            let Some((asker, wants_stable)) = self.groups.askers.remove(&ticket) else { continue };
+            self.groups.pieces.note_answer(&answer);
+            match answer {
+                Answer::FetchOffsets(Ok(offsets)) if wants_stable => {
+                    self.answer_when_certain(now.mono, id, (asker, offsets));
+                }
+                answer => self.answer_asker(asker, answer),
             }
         }
         self.groups.pieces.note(index, &seat);

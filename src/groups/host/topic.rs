@@ -84,7 +84,8 @@ impl ShardHost {
             }
             self.adjust_first([id]);
             let epoch = (self.led_elsewhere(id) == Ok(None)).then(|| self.leader(id).1);
-            if self.groups.seats.get(&id.index).map(Seat::epoch) == epoch {
+            let is_outdated = self.groups.outdated.remove(&id.index);
+            if self.groups.seats.get(&id.index).map(Seat::epoch) == epoch && !is_outdated {
                 continue;
             }
             if let Some(seat) = self.groups.seats.remove(&id.index) {
@@ -101,7 +102,7 @@ impl ShardHost {
 
     fn give_up_seat(&mut self, now: Now, seat: Seat) {
         for (ticket, answer) in seat.give_up(now) {
-            if let Some(asker) = self.groups.askers.remove(&ticket) {
+            if let Some((asker, _)) = self.groups.askers.remove(&ticket) {
                 self.answer_asker(asker, answer);
             }
         }

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::batch::{CoordinatorPosition, Marker};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::transactions::Incarnation;
 
 use super::assignment::subscription;
 use super::world::{GROUP, TOPIC, World, caller, commit, consumer, nobody};
 use crate::groups::{
-    Answer, CommitOffset, CommitOffsets, DeleteOffsets, FetchOffsets, GroupError, GroupSettings, JoinGroup,
-    Protocol, Request, TopicChange, TopicShape,
+    Answer, CommitOffset, CommitOffsets, DeleteOffsets, Enrolment, FetchOffsets, GroupError, GroupSettings,
+    JoinGroup, Protocol, Request, TopicChange, TopicShape,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -261,6 +263,33 @@ fn offsets_of_topics_that_went_before_the_start_are_forgotten() {
     world.coordinator.forget_unknown_topics(world.now);
     world.poll();
     assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn so_are_those_that_wait_for_a_transaction() {
+    for is_replaced in [false, true] {
+        let mut world = World::quick();
+        let Request::Commit(offsets) = commit(nobody(), 0, 7) else { unreachable!() };
+        let (holder, enrolled) = (Incarnation::default(), CoordinatorPosition::NONE);
+        world.answer(Request::CommitInTransaction(Enrolment { holder, enrolled }, offsets));
+        if is_replaced {
+            replace_topic(&mut world);
+        }
+        world.restart();
+        world.coordinator.forget_unknown_topics(world.now);
+        world.poll();
+        let Incarnation { producer, epoch } = holder;
+        let marker = Marker {
+            producer,
+            epoch,
+            commits: true,
+            coordinator_epoch: LeaderEpoch(0),
+            decided_at: None,
+            first: None,
+        };
+        world.answer(Request::EndTransaction(marker));
+        assert_eq!(world.committed(0), (!is_replaced).then_some(7));
+    }
 }
 
 #[test]

@@ -136,6 +136,10 @@ impl ShardHost {
     ) -> Flow {
         let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
         let (reply, missing) = (Reply { key: connection.reserve_answer(), form }, questions.len());
+        if questions.iter().flatten().any(|errand| matches!(errand.question, Question::List { .. })) {
+            // A list is held whole until it is answered: one for each connection.
+            connection.wait_for(reply.key);
+        }
         if missing == 0 {
             self.answer_transactions(reply, Vec::new());
             return Flow::Next;

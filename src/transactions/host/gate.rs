@@ -85,11 +85,10 @@ impl ShardHost {
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));
         let topic = self.catalog.topic_of(partition).filter(|topic| !topic.is_internal());
         let Some(topic) = topic.filter(|_| !is_first || self.needs_enrolment(partition, &header)) else {
-            // Whatever its producer waits for, a transaction is committed only with records that are.
-            return self.produce_in_order(
+            return self.produce_in_transaction(
                 now,
                 partition,
-                (Acks::All, order, Within::Transaction(None)),
+                (order, Within::Transaction(None)),
                 batch,
                 ticket,
             );
@@ -145,8 +144,8 @@ impl ShardHost {
         {
             self.transactions.gates.bytes -= bytes;
             let result = if let &Answer::Enrolled(position) = answer {
-                let terms = (Acks::All, order, Within::Transaction(Some(position)));
-                let begun = self.produce_in_order(now, partition, terms, &batch, ticket);
+                let terms = (order, Within::Transaction(Some(position)));
+                let begun = self.produce_in_transaction(now, partition, terms, &batch, ticket);
                 begun.append_time.into_iter().for_each(|time| self.note_append_time(ticket, time));
                 begun.result
             } else {

@@ -3,11 +3,13 @@
 //! All that happens is put into a queue first and dealt with when the turn ends, so no answer comes before its question is asked.
 //!
 //! Reading order: `routing` (how a question finds the leader of a partition, and the answer its way back), `clients` (what they ask),
-//! `seat` (a coordinator and its log), `topic` (that log comes into being), `partitions` (markers), `gate` (first batches).
+//! `seat` (a coordinator and its log), `topic` (that log comes into being), `partitions` (markers), `gate` (first batches),
+//! `refusals` (who may say no).
 
 mod clients;
 mod gate;
 mod partitions;
+mod refusals;
 mod routing;
 mod seat;
 mod topic;
@@ -26,10 +28,12 @@ use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Qu
 pub(crate) use self::clients::{Addressed, Asking, OffsetsToCommit};
 pub use self::gate::Sender;
 use self::gate::{GateKey, Gates};
+use self::refusals::Refusal;
 pub use self::routing::TransactionPost;
 use self::seat::{Seat, SeatId};
 use self::topic::TopicCreation;
 use super::coordinator::Delivery;
+use crate::cluster::certainty::Uncertain;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Post;
@@ -107,6 +111,7 @@ pub(crate) struct Transactions {
     /// Partitions may have come, or be led by others than before.
     has_moved: bool,
     gates: Gates,
+    refusals: Uncertain<Refusal>,
     topic: TopicCreation,
     is_closing: bool,
 }
@@ -122,6 +127,7 @@ impl Transactions {
             due: None,
             has_moved: true,
             gates: Gates::default(),
+            refusals: Uncertain::default(),
             topic: TopicCreation::default(),
             is_closing: false,
         }
@@ -129,12 +135,16 @@ impl Transactions {
 
     /// When it has something to do by itself.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        if self.has_moved || !self.tasks.is_empty() { Some(Mono(0)) } else { self.due }
+        if self.has_moved || !self.tasks.is_empty() {
+            Some(Mono(0))
+        } else {
+            self.due.into_iter().chain(self.refusals.deadline()).min()
+        }
     }
 
     /// Whether nobody waits for anything here.
     pub(crate) fn is_idle(&self) -> bool {
-        self.tasks.is_empty() && self.origins.is_empty() && self.post.is_empty()
+        self.tasks.is_empty() && self.origins.is_empty() && self.post.is_empty() && self.refusals.is_empty()
     }
 
     /// What its coordinators and the batches take that wait for one.
@@ -184,6 +194,7 @@ impl ShardHost {
             self.transactions.has_moved = true;
             self.give_up_transaction_requests(now.mono, effects);
         }
+        self.poll_transaction_refusals(now.mono, effects);
         if self.transactions.deadline().is_some_and(|due| due <= now.mono) {
             self.take_transaction_seats();
             self.do_transaction_tasks(now, effects);

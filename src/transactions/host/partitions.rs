@@ -52,11 +52,15 @@ impl ShardHost {
 
     /// A marker is committed. It is confirmed only when offsets that it commits are given out.
     fn handle_marked(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
-        if self.catalog.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.id == partition.topic) {
+        if self.keeps_groups(partition) {
             self.transactions.tasks.push_back(Task::TellGroups(origin, partition.index, marker));
         } else {
             self.transactions.answer(origin, Answer::Marked);
         }
+    }
+
+    fn keeps_groups(&self, partition: PartitionId) -> bool {
+        self.catalog.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.id == partition.topic)
     }
 
     /// Appends a batch of a native client's transaction to a partition that is led here.
@@ -96,9 +100,13 @@ impl ShardHost {
             (InStore::Batch(origin), Ok(appended)) => {
                 self.transactions.answer(origin, Answer::Appended(appended.base_offset));
             }
-            (InStore::Marker(origin, ..) | InStore::Batch(origin), Err(error)) => {
+            (InStore::Marker(origin, partition, marker), Err(error)) => {
+                if self.keeps_groups(partition) {
+                    self.groups.note_missed(partition.index, &marker);
+                }
                 self.transactions.answer(origin, refusal(error));
             }
+            (InStore::Batch(origin), Err(error)) => self.transactions.answer(origin, refusal(error)),
             (InStore::Read(_), _) => unreachable!("nothing was appended for a read"),
         }
     }

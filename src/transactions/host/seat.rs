@@ -227,7 +227,7 @@ impl ShardHost {
             self.deliver_marker(now.mono, id, delivery);
         }
         while let Some((number, answer)) = coordinator.poll_answer() {
-            self.transactions.answer_number(number, answer);
+            self.answer_for_coordinator(now.mono, id.partition, number, answer);
         }
     }
 

@@ -109,6 +109,31 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
 }
 
 #[test]
+fn a_group_of_a_single_node_goes_on_beside_a_second_one() {
+    let mut nodes = Nodes::new();
+    nodes.start(0, None);
+    let client = nodes.client(0);
+    create(&client, "orders", 1, 1);
+    for offset in 0..2 {
+        client
+            .producer(ProducerConfig::default())
+            .send("orders", &ProduceRecord::new("order"))
+            .unwrap()
+            .wait()
+            .unwrap();
+        let mut member =
+            client.subscribe("billing", &["orders"], ringmain_client::GroupConfig::default()).unwrap();
+        assert_eq!(member.next_record().unwrap().offset.get(), offset);
+        member.commit().unwrap();
+        member.leave().unwrap();
+        if offset == 0 {
+            nodes.start(1, None);
+            nodes.at_rest(0, 2);
+        }
+    }
+}
+
+#[test]
 fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_again() {
     let mut nodes = Nodes::new();
     assert_eq!([0, 1, 2].map(|place| nodes.start(place, Some(place as u32 + 1))), [1, 2, 3].map(NodeId));

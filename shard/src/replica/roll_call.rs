@@ -1,0 +1,198 @@
+//! Whether a leader still leads. One that was replaced may not hear of that for a while, and would tell what is no longer so.
+//!
+//! It asks its followers in a new round. Who answers in its epoch had voted in no newer one by then; if most voters do, nobody else
+//! had been elected when it asked. No clocks are needed for that, and nothing is written.
+
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+
+use crate::store::Store;
+
+use super::Replicas;
+use super::copy::Role;
+use super::election::Head;
+use super::follower::{Asked, Follower};
+use super::message::Answer;
+
+/// Names a question whether this node leads a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct RollCall {
+    partition: PartitionId,
+    epoch: LeaderEpoch,
+    number: u64,
+}
+
+/// What has come of one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attendance {
+    /// Too few have answered so far.
+    Open,
+    /// When it was asked, nobody had committed anything that this node does not know.
+    Leads,
+    /// Its epoch is over.
+    LeadsNoLonger,
+}
+
+/// What one follower has to do with them. It is asked one at a time, which stands for all before it.
+#[derive(Debug, Default)]
+pub(super) struct Calls {
+    /// The number of the one that it owes an answer for, and the round in which it was asked.
+    owed: Option<(u64, u32)>,
+    answered: u64,
+}
+
+impl Calls {
+    pub(super) const fn is_owed(&self) -> bool {
+        self.owed.is_some()
+    }
+}
+
+impl Follower {
+    /// It is asked with the next append, if it has not answered the `newest` call. Another round would void what is being read for it.
+    pub(super) fn call(&mut self, newest: u64) {
+        if self.calls.answered < newest && !self.calls.is_owed() && self.lags.is_none() && !self.replaces {
+            self.round = self.round.wrapping_add(1);
+            self.calls.owed = Some((newest, self.round));
+            self.asked = Asked::Soon;
+        }
+    }
+}
+
+impl Replicas {
+    /// Asks whether this node still leads a partition. None where it knows that it does not.
+    pub fn call_roll(&mut self, partition: PartitionId) -> Option<RollCall> {
+        let copy = self.copies.get_mut(&partition)?;
+        let Role::Leader(leading) = &mut copy.role else { return None };
+        leading.roll_calls += 1;
+        self.due.insert(partition);
+        Some(RollCall { partition, epoch: copy.epoch, number: leading.roll_calls })
+    }
+
+    /// What has come of that so far.
+    pub fn attendance(&self, RollCall { partition, epoch, number }: RollCall, store: &Store) -> Attendance {
+        let copy = self.copies.get(&partition).filter(|copy| copy.epoch == epoch);
+        let Some((copy, log)) = copy.zip(store.partition(partition)) else {
+            return Attendance::LeadsNoLonger;
+        };
+        let Role::Leader(leading) = &copy.role else { return Attendance::LeadsNoLonger };
+        let voters = &log.voters().unwrap_or(&copy.initial).0;
+        let has_answered = |voter: &&ReplicaId| {
+            let is_it = |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
+            **voter == copy.me || leading.followers.iter().any(is_it)
+        };
+        // Copies on full disks say nothing. Nobody commits without them, and consumers have to go on then.
+        if voters.iter().filter(has_answered).count() * 2 > voters.len() || self.is_stuck(partition) {
+            Attendance::Leads
+        } else {
+            Attendance::Open
+        }
+    }
+
+    /// A copy has answered an append.
+    pub(super) fn note_attendance(&mut self, (id, epoch, from): Head, round: u32, answer: Answer) {
+        let Some(copy) = self.copies.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
+        // One that is damaged may have forgotten a vote.
+        if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut copy.role, answer)
+            && let Some(Follower { calls, .. }) = leading.followers.iter_mut().find(|it| it.id == from)
+            && let Some((number, _)) =
+                calls.owed.take_if(|(_, asked)| round.wrapping_sub(*asked) <= u32::MAX / 2)
+        {
+            calls.answered = number;
+            self.due.insert(id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wal::state::Voters;
+    use ringmain_wire::ids::{NodeId, ShardId};
+    use ringmain_wire::peer::Peer;
+
+    use super::*;
+    use crate::replica::follower::ANSWERED_WITHIN;
+    use crate::replica::leading::Leading;
+    use crate::replica::message::{Body, Message};
+    use crate::replica::testing::{ID, copy_on, follower};
+    use crate::time::Mono;
+
+    const EPOCH: LeaderEpoch = LeaderEpoch(2);
+
+    /// Node 1, which leads three copies and hears node 2. That has all there is.
+    struct Leader(Store, Replicas);
+
+    impl Leader {
+        fn new() -> Self {
+            let voters = Voters([1, 2, 3].map(copy_on).to_vec());
+            let (mut store, mut replicas) = follower(Mono(1), &voters, 9);
+            store.begin_epoch(ID, EPOCH, voters, true).unwrap();
+            let end = store.partition(ID).unwrap().shape().end_position();
+            let copy = replicas.copies.get_mut(&ID).unwrap();
+            copy.epoch = EPOCH;
+            copy.role = Role::Leader(Leading::new([2, 3].map(copy_on).into_iter(), end, Mono(1)));
+            replicas.handle_heard(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
+            let mut leader = Self(store, replicas);
+            let round = leader.asks(Mono(1)).unwrap();
+            leader.hear(EPOCH, round, Answer::Durable(end));
+            leader
+        }
+
+        /// The round of the last append that it sends now.
+        fn asks(&mut self, now: Mono) -> Option<u32> {
+            let Self(store, replicas) = self;
+            replicas.feed_followers::<()>(now, store, &mut Vec::new());
+            let sent = core::iter::from_fn(|| replicas.poll_message(store));
+            let round = |body| if let Body::Append(append) = body { Some(append.round) } else { None };
+            sent.filter_map(|(_, message)| round(message.body)).last()
+        }
+
+        fn hear(&mut self, epoch: LeaderEpoch, round: u32, answer: Answer) {
+            let message =
+                Message { partition: ID, epoch, from: copy_on(2), body: Body::Appended { round, answer } };
+            let peer = Peer { node: NodeId(2), shard: ShardId(0) };
+            self.1.handle_message::<()>(Mono(1), peer, message, &mut self.0, &mut Vec::new());
+        }
+
+        fn has_all(&self) -> Answer {
+            Answer::Durable(self.0.partition(ID).unwrap().shape().end_position())
+        }
+
+        fn attendance(&self, call: RollCall) -> Attendance {
+            self.1.attendance(call, &self.0)
+        }
+    }
+
+    #[test]
+    fn only_an_answer_to_what_was_asked_later_shows_that_a_leader_leads() {
+        let mut leader = Leader::new();
+        let first = leader.1.call_roll(ID).unwrap();
+        let round = leader.asks(Mono(1)).unwrap();
+        let second = leader.1.call_roll(ID).unwrap();
+        assert_eq!(leader.asks(Mono(1)), None, "one at a time");
+        leader.hear(EPOCH, round - 1, leader.has_all());
+        leader.hear(LeaderEpoch(1), round, leader.has_all());
+        assert_eq!(leader.attendance(first), Attendance::Open);
+
+        leader.hear(EPOCH, round, leader.has_all());
+        assert_eq!(
+            [first, second].map(|call| leader.attendance(call)),
+            [Attendance::Leads, Attendance::Open]
+        );
+        let round = leader.asks(Mono(1)).unwrap();
+        leader.hear(LeaderEpoch(3), round, Answer::Outdated);
+        assert_eq!(leader.attendance(second), Attendance::LeadsNoLonger);
+        assert!(leader.1.call_roll(ID).is_none());
+    }
+
+    #[test]
+    fn a_call_that_is_lost_is_repeated() {
+        let mut leader = Leader::new();
+        let call = leader.1.call_roll(ID).unwrap();
+        leader.asks(Mono(1)).unwrap();
+        let later = Mono(1) + 2 * ANSWERED_WITHIN;
+        leader.1.look_for_answers(later, &leader.0);
+        let round = leader.asks(later).unwrap();
+        leader.hear(EPOCH, round, leader.has_all());
+        assert_eq!(leader.attendance(call), Attendance::Leads);
+    }
+}

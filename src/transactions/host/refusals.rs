@@ -1,0 +1,96 @@
+//! Refusals that end a transaction, or its producer, are told only by who is known to lead still. A leader that was replaced a moment ago
+//! lacks the producer's newest epoch, partitions and batches, and would refuse what is right.
+
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::Ticket;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::TransactionAnswer as Answer;
+
+use crate::cluster::certainty::Released;
+use crate::data::produce::Begun;
+use crate::data::{Acks, Order, PartError, Within};
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+
+/// One that waits.
+#[derive(Debug)]
+pub(super) enum Refusal {
+    /// Of a coordinator, for who waits under that number.
+    OfWish(u64, Answer),
+    /// Of a partition.
+    OfBatch(Ticket, Reason),
+}
+
+impl ShardHost {
+    /// The coordinator that keeps its ids in `log` has answered.
+    pub(super) fn answer_for_coordinator(
+        &mut self,
+        now: Mono,
+        log: PartitionId,
+        number: u64,
+        answer: Answer,
+    ) {
+        if !matches!(&answer, Answer::Refused(code, _) if !code.may_pass()) {
+            return self.transactions.answer_number(number, answer);
+        }
+        if let Some(Released { answer: Refusal::OfWish(number, answer), holds }) =
+            self.hold_refusal(now, log, Refusal::OfWish(number, answer))
+        {
+            self.transactions.answer_number(number, if holds { answer } else { Code::NotLeader.into() });
+        }
+    }
+
+    /// Appends a batch of a transaction to a partition of this shard.
+    pub(super) fn produce_in_transaction(
+        &mut self,
+        now: Now,
+        partition: PartitionId,
+        (order, within): (Order, Within),
+        batch: &[u8],
+        ticket: Ticket,
+    ) -> Begun {
+        // Whatever its producer waits for, a transaction is committed only with records that are.
+        let begun = self.produce_in_order(now, partition, (Acks::All, order, within), batch, ticket);
+        let Some(Err(PartError {
+            reason: reason @ (Reason::OutOfOrderSequence | Reason::UnknownProducer),
+            ..
+        })) = begun.result
+        else {
+            return begun;
+        };
+        match self.hold_refusal(now.mono, partition, Refusal::OfBatch(ticket, reason)) {
+            Some(Released { holds: true, .. }) => begun,
+            released => Begun { result: released.map(|_| Err(Reason::NotLeader.into())), ..begun },
+        }
+    }
+
+    fn hold_refusal(&mut self, now: Mono, id: PartitionId, refusal: Refusal) -> Option<Released<Refusal>> {
+        self.transactions.refusals.hold(now, self.cluster.as_mut(), &self.store, id, refusal)
+    }
+
+    /// Tells those that have waited enough.
+    pub(super) fn poll_transaction_refusals(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let is_closing = self.transactions.is_closing;
+        for Released { answer, holds } in
+            self.transactions.refusals.release(now, self.cluster.as_ref(), &self.store, is_closing)
+        {
+            match answer {
+                Refusal::OfWish(number, answer) => {
+                    self.transactions
+                        .answer_number(number, if holds { answer } else { Code::NotLeader.into() });
+                }
+                Refusal::OfBatch(ticket, reason) => {
+                    self.complete(
+                        now,
+                        ticket,
+                        Err(if holds { reason } else { Reason::NotLeader }.into()),
+                        effects,
+                    );
+                }
+            }
+        }
+    }
+}
