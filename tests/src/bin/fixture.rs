@@ -21,6 +21,9 @@ struct Arguments {
     /// With --make: make those of a cluster, whose nodes run this build of `ringmain`.
     #[arg(long, value_name = "PROGRAM", requires = "make")]
     cluster_of: Option<PathBuf>,
+    /// With --make: make one with transactions.
+    #[arg(long, requires = "make", conflicts_with = "cluster_of")]
+    transactions: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -40,6 +43,7 @@ fn main() -> ExitCode {
         (Some(Mode::Broker(options)), _) => return options.serve(),
         (None, Some(folder)) => match arguments.cluster_of {
             Some(program) => fixture::make_cluster(&folder, &program),
+            None if arguments.transactions => fixture::make_with_transactions(&folder),
             None => fixture::make(&folder),
         }
         .map(|()| format!("made {}", folder.display())),
