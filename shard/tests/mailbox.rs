@@ -35,7 +35,6 @@ proptest! {
         for (mail, step) in steps.into_iter().enumerate() {
             match step {
                 Step::Send { from, to } => {
-                    prop_assert_eq!(mailboxes[from].room(id(to)), CAPACITY - model[from][to].len());
                     let sent = mailboxes[from].send(id(to), mail);
                     if model[from][to].len() == CAPACITY {
                         prop_assert_eq!(sent, Err(SendError::Full(mail)));
@@ -46,13 +45,13 @@ proptest! {
                 }
                 Step::Receive { at } => {
                     let waiting = (0..SHARDS).any(|from| !model[from][at].is_empty());
-                    prop_assert_eq!(mailboxes[at].has_mail(), waiting);
+                    prop_assert!(mailboxes[at].has_mail() || !waiting);
                     match mailboxes[at].receive() {
                         Some((from, mail)) => {
                             let expected = model[usize::from(from.get())][at].pop_front();
                             prop_assert_eq!(Some(mail), expected);
                         }
-                        None => prop_assert!(!waiting),
+                        None => prop_assert!(!waiting && !mailboxes[at].has_mail()),
                     }
                 }
             }
@@ -69,6 +68,13 @@ fn a_busy_sender_does_not_starve_another() {
     mailboxes[1].send(ShardId(2), "rare").expect("room");
     let first_two = [mailboxes[2].receive(), mailboxes[2].receive()];
     assert!(first_two.contains(&Some((ShardId(1), "rare"))), "{first_two:?}");
+}
+
+#[test]
+fn each_of_many_senders_is_heard() {
+    let mut mailboxes = mesh::<usize>(130, 8);
+    (1..130).for_each(|from| mailboxes[from].send(ShardId(0), from).expect("room"));
+    assert!(std::iter::from_fn(|| mailboxes[0].receive()).eq((1..130).map(|from| (id(from), from))));
 }
 
 #[test]

@@ -55,6 +55,18 @@ pub(crate) struct TestNode {
     sent: BTreeMap<ConnectionId, Vec<u8>>,
     closed: BTreeSet<ConnectionId>,
     next_slot: u32,
+    /// Since a test took it last.
+    pub(crate) crossings: Crossings,
+}
+
+/// What has gone from shard to shard.
+#[derive(Debug, Default)]
+pub(crate) struct Crossings {
+    pub(crate) messages: usize,
+    /// Who got some, and would have had to be woken.
+    pub(crate) receivers: BTreeSet<ShardId>,
+    /// Of batches that were copied for that.
+    pub(crate) copied_bytes: usize,
 }
 
 /// Something that a shard is about to be told.
@@ -81,6 +93,7 @@ impl TestNode {
             sent: BTreeMap::new(),
             closed: BTreeSet::new(),
             next_slot: 0,
+            crossings: Crossings::default(),
         };
         node.settle();
         assert!(node.shards.iter().all(ShardHost::is_ready));
@@ -244,6 +257,11 @@ impl TestNode {
                     (shard, Event::File { token, result: Ok(outcome) })
                 }
                 Effect::Mail { to, mail } => {
+                    self.crossings.messages += 1;
+                    self.crossings.receivers.insert(to);
+                    if let Mail::Produce { batches, .. } = &mail {
+                        self.crossings.copied_bytes += batches.iter().map(|it| it.batch.len()).sum::<usize>();
+                    }
                     let from = ShardId(u16::try_from(shard).unwrap());
                     (usize::from(to.get()), Event::Mail { from, mail })
                 }

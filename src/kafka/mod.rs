@@ -14,6 +14,8 @@ mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
+#[cfg(test)]
+mod crossings_tests;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;

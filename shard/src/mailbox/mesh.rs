@@ -1,14 +1,16 @@
 //! The queues between all shards of a node, and each shard's end of them.
 
 use core::fmt;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ringmain_wire::ids::ShardId;
-use rtrb::{Consumer, Producer, PushError, RingBuffer};
 
+use super::knocks::Knocks;
 use super::sleep::SleepFlag;
+use super::way::{Entrance, Exit, way};
 
-/// Mailboxes of `shards` shards, in the order of their ids, with room for `capacity` messages on each way.
+/// Mailboxes of `shards` shards, in the order of their ids, with room for at least `capacity` messages on each way.
 ///
 /// # Panics
 /// When there is no shard, more than `u16::MAX`, or no capacity.
@@ -18,6 +20,7 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
     assert!(count > 0, "a node has at least one shard");
 
     let flags: Arc<[SleepFlag]> = (0..count).map(|_| SleepFlag::awake()).collect();
+    let knocks: Arc<[Knocks]> = (0..count).map(|_| Knocks::none(shards)).collect();
     let mut mailboxes: Vec<Mailbox<M>> = (0..count)
         .map(|shard| Mailbox {
             shard: ShardId(shard),
@@ -25,14 +28,17 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
             incoming: (0..count).map(|_| None).collect(),
             flags: Arc::clone(&flags),
             mailed: Vec::with_capacity(shards),
-            next: 0,
+            knocks: Arc::clone(&knocks),
+            line: VecDeque::with_capacity(shards),
+            is_in_line: vec![false; shards],
+            turns_left: 0,
         })
         .collect();
     for from in 0..shards {
         for to in (0..shards).filter(|&to| to != from) {
-            let (producer, consumer) = RingBuffer::new(capacity);
-            mailboxes[from].outgoing[to] = Some(producer);
-            mailboxes[to].incoming[from] = Some(consumer);
+            let (entrance, exit) = way(capacity);
+            mailboxes[from].outgoing[to] = Some(entrance);
+            mailboxes[to].incoming[from] = Some(exit);
         }
     }
     mailboxes
@@ -42,14 +48,20 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
 pub struct Mailbox<M> {
     shard: ShardId,
     /// By receiver; none to itself.
-    outgoing: Vec<Option<Producer<M>>>,
+    outgoing: Vec<Option<Entrance<M>>>,
     /// By sender; none from itself.
-    incoming: Vec<Option<Consumer<M>>>,
+    incoming: Vec<Option<Exit<M>>>,
     flags: Arc<[SleepFlag]>,
     /// Who was sent something and has not been looked at by [`Mailbox::next_wake`] since.
     mailed: Vec<ShardId>,
-    /// Whose queue is looked at first next time, so that a busy sender does not starve the others.
-    next: usize,
+    /// By receiver.
+    knocks: Arc<[Knocks]>,
+    /// Senders whose queues may have something. They take turns, so that a busy one does not starve the others.
+    line: VecDeque<usize>,
+    /// By sender.
+    is_in_line: Vec<bool>,
+    /// Turns before those get in line who have knocked meanwhile.
+    turns_left: usize,
 }
 
 impl<M> Mailbox<M> {
@@ -63,14 +75,6 @@ impl<M> Mailbox<M> {
         self.outgoing.len()
     }
 
-    /// How many messages to `to` have room now; only this end can lower it.
-    ///
-    /// # Panics
-    /// When `to` is this shard or none.
-    pub fn room(&self, to: ShardId) -> usize {
-        self.outgoing[usize::from(to.get())].as_ref().expect("a shard sends itself no mail").slots()
-    }
-
     /// Hands `mail` to shard `to`. [`next_wake`](Self::next_wake) says afterwards whether it must be woken.
     ///
     /// # Errors
@@ -79,19 +83,17 @@ impl<M> Mailbox<M> {
     /// # Panics
     /// When `to` is this shard or none.
     pub fn send(&mut self, to: ShardId, mail: M) -> Result<(), SendError<M>> {
-        let producer = self.outgoing[usize::from(to.get())].as_mut().expect("a shard sends itself no mail");
-        if producer.is_abandoned() {
+        let place = usize::from(to.get());
+        let entrance = self.outgoing[place].as_mut().expect("a shard sends itself no mail");
+        if entrance.is_abandoned() {
             return Err(SendError::Gone(mail));
         }
-        match producer.push(mail) {
-            Ok(()) => {
-                if !self.mailed.contains(&to) {
-                    self.mailed.push(to);
-                }
-                Ok(())
-            }
-            Err(PushError::Full(mail)) => Err(SendError::Full(mail)),
+        entrance.push(mail).map_err(SendError::Full)?;
+        self.knocks[place].knock(usize::from(self.shard.get()));
+        if !self.mailed.contains(&to) {
+            self.mailed.push(to);
         }
+        Ok(())
     }
 
     /// The next shard that must be woken because it slept when its mail came. To be called until it gives none, after
@@ -107,20 +109,32 @@ impl<M> Mailbox<M> {
 
     /// The next message and who sent it, taking turns between the senders.
     pub fn receive(&mut self) -> Option<(ShardId, M)> {
-        for _ in 0..self.incoming.len() {
-            let from = self.next;
-            self.next = (self.next + 1) % self.incoming.len();
-            if let Some(mail) = self.incoming[from].as_mut().and_then(|queue| queue.pop().ok()) {
-                let from = u16::try_from(from).expect("the mesh has at most u16::MAX shards");
-                return Some((ShardId(from), mail));
+        loop {
+            if self.turns_left == 0 {
+                self.knocks[usize::from(self.shard.get())].take(|from| {
+                    if !core::mem::replace(&mut self.is_in_line[from], true) {
+                        self.line.push_back(from);
+                    }
+                });
+                self.turns_left = self.line.len();
             }
+            let from = self.line.pop_front()?;
+            self.turns_left -= 1;
+            if let Some(mail) = self.incoming[from].as_mut().and_then(Exit::pop) {
+                self.line.push_back(from);
+                return Some((
+                    ShardId(u16::try_from(from).expect("the mesh has at most u16::MAX shards")),
+                    mail,
+                ));
+            }
+            self.is_in_line[from] = false;
         }
-        None
     }
 
-    /// Whether [`receive`](Self::receive) would give something.
+    /// Whether [`receive`](Self::receive) may give something. Once that has given nothing, this says so until more is sent.
     pub fn has_mail(&self) -> bool {
-        self.incoming.iter().flatten().any(|queue| !queue.is_empty())
+        let has_some = |&from: &usize| self.incoming[from].as_ref().is_some_and(|exit| !exit.is_empty());
+        self.knocks[usize::from(self.shard.get())].is_any() || self.line.iter().any(has_some)
     }
 
     /// Announces sleep; look at [`has_mail`](Self::has_mail) afterwards and sleep only if there is none.

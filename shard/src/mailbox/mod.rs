@@ -3,8 +3,10 @@
 //! Nothing here blocks or enters the kernel. Whoever carries a shard's effects out sends the wake-ups that
 //! [`Mailbox::next_wake`] asks for, by whatever means it sleeps with.
 
+mod knocks;
 mod mesh;
 mod sleep;
+mod way;
 
 /// What [`SleepFlag`] is made of. `tests/mailbox_loom.rs` compiles its file again, with loom's in their place.
 mod atomics {

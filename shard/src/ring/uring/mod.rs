@@ -40,8 +40,8 @@ pub(super) struct Uring {
     pacing: Pacing<squeue::Entry>,
     /// A send was started since the last submission.
     has_sends: bool,
-    /// A write was.
-    has_writes: bool,
+    /// Something else was that others wait for: a write, or a wake-up.
+    has_awaited: bool,
     counters: RingCounters,
 }
 
@@ -58,14 +58,14 @@ impl Uring {
             receives: Vec::new(),
             pacing: Pacing::unused(),
             has_sends: false,
-            has_writes: false,
+            has_awaited: false,
             counters: RingCounters::default(),
         })
     }
 
     /// What was started before has been moved: those that were held back go next.
     fn begin_turn(&mut self) {
-        (self.has_sends, self.has_writes) = (false, false);
+        (self.has_sends, self.has_awaited) = (false, false);
         self.pacing.begin_turn();
         while let Some(entry) = self.pacing.poll_next() {
             self.push(entry);
@@ -122,7 +122,7 @@ impl Engine for Uring {
 
     fn start(&mut self, operation: Operation) -> OperationId {
         self.has_sends |= matches!(operation, Operation::Send { .. });
-        self.has_writes |= operation.is_write();
+        self.has_awaited |= operation.is_write();
         let id = self.slots.reserve(());
         let operation = self.slots.put(id, operation);
         let entry = entry(operation).user_data(Token::Operation(id).encode());
@@ -150,6 +150,7 @@ impl Engine for Uring {
 
     fn wake(&mut self, shard: ShardId, ring: RawFd) {
         self.counters.wakes_sent += 1;
+        self.has_awaited = true;
         let message = opcode::MsgRingData::new(types::Fd(ring), 0, Token::Woken.encode(), None).build();
         self.push(quiet(message, Token::WakeFailed(shard)));
     }
@@ -199,7 +200,7 @@ impl Engine for Uring {
     }
 
     fn submit_awaited(&mut self) -> Result<bool, RingError> {
-        if !self.has_sends && !self.has_writes && !self.ring.submission().taskrun() {
+        if !self.has_sends && !self.has_awaited && !self.ring.submission().taskrun() {
             return Ok(false);
         }
         // Receives go with the next submission: nobody waits for them yet.

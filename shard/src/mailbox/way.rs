@@ -1,0 +1,122 @@
+//! The queue from one shard to another: a ring as large as it lately had to be.
+//!
+//! A node has one for every ordered pair of shards. Were each made for the most that may be on its way, 128 shards would hold gigabytes.
+
+use rtrb::{Consumer, Producer, RingBuffer};
+
+/// Messages that a ring holds at first.
+const ROOM_MIN: usize = 4;
+/// A ring is given up for a small one when so many messages in a row have found it empty.
+const CALM_AFTER: u32 = 1_024;
+
+enum Slot<M> {
+    Mail(M),
+    /// The last of its ring: all further ones are in that one.
+    Next(Consumer<Slot<M>>),
+}
+
+/// Both ends of a way that takes at least `room_max` messages, and less than three times as many.
+pub(super) fn way<M>(room_max: usize) -> (Entrance<M>, Exit<M>) {
+    let room = ROOM_MIN.min(room_max);
+    let (ring, exit) = ring(room);
+    (Entrance { ring, room, room_max, calm: 0 }, Exit(exit))
+}
+
+/// With one more slot, for [`Slot::Next`].
+fn ring<M>(room: usize) -> (Producer<Slot<M>>, Consumer<Slot<M>>) {
+    RingBuffer::new(room + 1)
+}
+
+/// The sender's end.
+pub(super) struct Entrance<M> {
+    ring: Producer<Slot<M>>,
+    /// Messages that this ring holds.
+    room: usize,
+    room_max: usize,
+    /// Messages in a row that have found it empty.
+    calm: u32,
+}
+
+impl<M> Entrance<M> {
+    /// Whether the other end is gone.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.ring.is_abandoned()
+    }
+
+    /// Gives the message back when the largest ring is full.
+    pub(super) fn push(&mut self, mail: M) -> Result<(), M> {
+        let free = self.ring.slots() - 1;
+        self.calm = if free == self.room { self.calm.saturating_add(1) } else { 0 };
+        match free {
+            0 if self.room == self.room_max => return Err(mail),
+            0 => self.go_on_in(self.room_max.min(2 * self.room)),
+            _ if self.room > ROOM_MIN && self.calm >= CALM_AFTER => self.go_on_in(ROOM_MIN),
+            _ => {}
+        }
+        self.put(Slot::Mail(mail));
+        Ok(())
+    }
+
+    fn go_on_in(&mut self, room: usize) {
+        let (ring, exit) = ring(room);
+        self.put(Slot::Next(exit));
+        (self.ring, self.room) = (ring, room);
+    }
+
+    fn put(&mut self, slot: Slot<M>) {
+        assert!(self.ring.push(slot).is_ok(), "only this end takes slots, and it has counted them");
+    }
+}
+
+/// The receiver's end.
+pub(super) struct Exit<M>(Consumer<Slot<M>>);
+
+impl<M> Exit<M> {
+    pub(super) fn pop(&mut self) -> Option<M> {
+        loop {
+            match self.0.pop().ok()? {
+                Slot::Mail(mail) => return Some(mail),
+                Slot::Next(next) => self.0 = next,
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ring_grows_with_a_burst_and_is_small_again_after_it() {
+        let (mut entrance, mut exit) = way(100);
+        let taken = (0..).take_while(|&mail| entrance.push(mail).is_ok()).count();
+        assert!((100..300).contains(&taken), "{taken}");
+        assert!(core::iter::from_fn(|| exit.pop()).eq(0..taken));
+        for mail in 0..CALM_AFTER as usize {
+            assert_eq!(entrance.room, 100);
+            assert_eq!((entrance.push(mail), exit.pop()), (Ok(()), Some(mail)));
+        }
+        assert_eq!(entrance.room, ROOM_MIN);
+    }
+
+    #[test]
+    fn the_end_of_the_receiver_shows_in_a_ring_that_it_has_never_seen() {
+        let (mut entrance, exit) = way(100);
+        (0..50).for_each(|mail| entrance.push(mail).unwrap());
+        drop(exit);
+        assert!(entrance.is_abandoned());
+    }
+
+    #[test]
+    fn order_is_kept_while_another_thread_reads() {
+        const MAILS: u32 = 200_000;
+        let (mut entrance, mut exit) = way(MAILS as usize);
+        let sender = std::thread::spawn(move || (0..MAILS).for_each(|mail| entrance.push(mail).unwrap()));
+        assert!(core::iter::repeat_with(|| exit.pop()).flatten().take(MAILS as usize).eq(0..MAILS));
+        sender.join().unwrap();
+    }
+}
