@@ -19,6 +19,10 @@ impl Store {
         if self.failed || self.abandoned || self.commit.gathered_bytes() == 0 {
             return;
         }
+        self.start_groups(now, effects);
+    }
+
+    pub(super) fn start_groups<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         self.handle_time(now.mono);
         while let Some(group) = self.commit.poll_group(now.mono.0) {
             self.start_group(group, now, effects);

@@ -514,11 +514,9 @@ impl Store {
             self.settling.works_on(id, base) || is_inspected || self.compaction.works_on(id, base)
         };
         self.removal.poll(now.mono, is_busy, effects);
-        self.handle_time(now.mono);
-        while let Some(group) = self.commit.poll_group(now.mono.0) {
-            self.start_group(group, now, effects);
-        }
+        self.start_groups(now, effects);
         self.sync_log(now, effects);
+        self.commit.touch_ahead();
     }
 
     /// The next wait that has ended.

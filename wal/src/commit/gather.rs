@@ -121,6 +121,14 @@ impl Gather {
         self.heads.push(head);
     }
 
+    /// Has the kernel find the memory of the next group's first block now. It would do so while a record waits.
+    pub(super) fn touch_ahead(&mut self) {
+        if self.chunk.is_empty() && self.chunk_left > 0 {
+            self.chunk.put_u8(0);
+            core::hint::black_box(&mut self.chunk).clear();
+        }
+    }
+
     /// The first waiting group; it grows no more.
     pub(super) fn pop_front(&mut self) -> Option<GatheredGroup> {
         if self.closed.is_empty() {

@@ -431,6 +431,11 @@ impl GroupCommit {
         Some(self.start(group, closed, now_ns))
     }
 
+    /// Nobody waits for this: the next entry is taken a little sooner for it.
+    pub fn touch_ahead(&mut self) {
+        self.gather.touch_ahead();
+    }
+
     /// The next sync to begin, if one is wanted. To be called after every event, behind [`Self::poll_group`].
     pub fn poll_sync(&mut self, now_ns: u64) -> Option<SyncLog> {
         if self.phase == Phase::Poisoned {
