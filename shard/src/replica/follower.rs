@@ -178,6 +178,7 @@ impl Follower {
             self.replaces = true;
             self.go_back(self.next);
             self.counts_from = self.round;
+            self.calls = Calls::default();
             (self.matched, self.taken, self.said) = (None, None, None);
             self.reached = Some(Offset::ZERO);
             self.pace = Pace::behind();

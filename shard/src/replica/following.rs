@@ -59,6 +59,8 @@ impl Replicas {
             let is_told_later = matches!(refusal, Answer::Lacks(_)) && self.waits_for_room(id, store);
             if !is_told_later || self.hear_without_room(id, &append, store) {
                 self.outbox.send(leader.node, answer(epoch, refusal));
+            } else {
+                self.answer_new_round(id, append.round, store);
             }
             return;
         }

@@ -80,7 +80,7 @@ impl Replicas {
             let is_it = |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
             **voter == copy.me || leading.followers.iter().any(is_it)
         };
-        // Copies on full disks say nothing. Nobody commits without them, and consumers have to go on then.
+        // Copies on full disks of release 0.2.0 say nothing. Nobody commits without them, and consumers have to go on then.
         if voters.iter().filter(has_answered).count() * 2 > voters.len() || self.is_stuck(partition) {
             Attendance::Leads
         } else {

@@ -32,6 +32,17 @@ impl Replicas {
         store.partition(id).is_some_and(|partition| partition.end() < append.log_start)
     }
 
+    /// A copy that waits for room answers each round once, with what it has: its leader may want to know that it is followed. And what it
+    /// says when it has room counts only in the newest round.
+    pub(super) fn answer_new_round(&mut self, id: PartitionId, round: u32, store: &Store) {
+        if let Some(Role::Follower(following)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
+            && round > following.round
+        {
+            following.round = round;
+            self.acknowledge(id, true, store);
+        }
+    }
+
     /// Where there is room now, leaders are told what is lacking.
     pub(super) fn tell_of_room(&mut self, store: &Store) {
         if self.without_room.is_empty() {
@@ -109,6 +120,21 @@ mod tests {
         let lacks = Body::Appended { round: 0, answer: Answer::Lacks(at(9)) };
         let answer = hear(&mut copy, (2, 1), append(at(40), Vec::new(), [40, 30]));
         assert_eq!(answer, Some(lacks), "what it needs next is gone");
+    }
+
+    #[test]
+    fn a_copy_without_room_answers_each_round_once() {
+        let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
+        copy.1.note_room(ID, Some(TOO_MANY_BYTES));
+        let Role::Follower(following) = &mut copy.1.copies.get_mut(&ID).unwrap().role else {
+            panic!("it follows")
+        };
+        // So nothing is on its way to the disk.
+        following.proven = Position::default();
+        let Body::Append(asked) = append(at(20), Vec::new(), [0, 0]) else { unreachable!() };
+        let asked = Body::Append(Append { round: 1, ..asked });
+        let has = Body::Appended { round: 1, answer: Answer::Durable(Position::default()) };
+        assert_eq!([(); 2].map(|()| hear(&mut copy, (2, 1), asked.clone())), [Some(has), None]);
     }
 
     #[test]

@@ -278,7 +278,9 @@ fn a_transaction_that_is_left_ends_by_itself_and_its_producer_is_fenced() {
             let topics = vec![ListOffsetsTopic { name: TOPIC, partitions }];
             let answer =
                 producer.ask(7, &ListOffsetsRequest { isolation_level, topics, ..Default::default() });
-            answer.read::<ListOffsetsResponse<'_>>().topics[0].partitions[0].offset
+            let listed = answer.read::<ListOffsetsResponse<'_>>().topics[0].partitions[0].clone();
+            assert_eq!(listed.timestamp, -1);
+            listed.offset
         };
         assert_eq!([0, 1].map(|level| latest(&mut producer, level)), [1, 0]);
         producer.client.node.pass(Duration::from_secs(10));
