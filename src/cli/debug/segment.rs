@@ -90,6 +90,9 @@ struct BatchLine {
     producer_epoch: i16,
     base_sequence: i32,
     crc_ok: bool,
+    /// What it is of a transaction: `records` or `marker`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transactional: Option<&'static str>,
 }
 
 /// How the segment ends. Fields may only be added: programs read them.
@@ -210,6 +213,9 @@ impl BatchLine {
             producer_epoch: header.producer_epoch.get(),
             base_sequence: header.base_sequence.get(),
             crc_ok,
+            transactional: header
+                .is_transactional()
+                .then(|| if header.is_control() { "marker" } else { "records" }),
         }
     }
 }
@@ -278,7 +284,8 @@ impl fmt::Display for BatchLine {
             self.producer_epoch,
             self.base_sequence,
             if self.crc_ok { "ok" } else { "DAMAGED" }
-        )
+        )?;
+        self.transactional.map_or(Ok(()), |what| write!(out, "  {what} of a transaction"))
     }
 }
 
