@@ -35,6 +35,15 @@ pub fn aligned_zeroes(bytes: usize) -> BytesMut {
     aligned
 }
 
+/// An empty buffer that starts on a block boundary and takes `bytes` without moving.
+#[must_use]
+pub fn aligned_room(bytes: usize) -> BytesMut {
+    let mut buffer = BytesMut::with_capacity(bytes + BLOCK_BYTES);
+    let ahead = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+    buffer.resize(ahead, 0);
+    buffer.split_off(ahead)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

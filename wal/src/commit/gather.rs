@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use ringmain_wire::batch;
 
 use super::entry::{AppendOptions, FlushBound};
-use crate::block::{BLOCK_BYTES, is_whole_blocks, round_up};
+use crate::block::{BLOCK_BYTES, aligned_room, is_whole_blocks, round_up};
 use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes};
 
 /// A group that will not grow: all but its header is in place.
@@ -161,7 +161,7 @@ impl Gather {
         let needed = group_bytes(1, entry_bytes);
         if needed > self.chunk_left {
             let bytes = self.chunk_bytes.max(needed);
-            self.chunk = aligned_chunk(bytes);
+            self.chunk = aligned_room(bytes);
             self.chunk_left = bytes;
         }
         self.chunk.put_bytes(0, GROUP_HEADER_BYTES);
@@ -191,16 +191,6 @@ impl Gather {
         let durability = if heads.is_empty() { GroupDurability::Synced } else { self.durability };
         GatheredGroup { bytes, heads, directory_position, directory_crc, durability }
     }
-}
-
-/// An empty buffer that starts on a block boundary and takes `bytes` without moving.
-fn aligned_chunk(bytes: usize) -> BytesMut {
-    let mut chunk = BytesMut::with_capacity(bytes + BLOCK_BYTES);
-    let ahead = chunk.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
-    chunk.put_bytes(0, ahead);
-    let chunk = chunk.split_off(ahead);
-    assert!(is_aligned(&chunk) && chunk.capacity() >= bytes);
-    chunk
 }
 
 fn is_aligned(bytes: &[u8]) -> bool {

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ringmain_wal::block::{BLOCK_BYTES, aligned_zeroes, round_up};
+use ringmain_wal::block::{BLOCK_BYTES, aligned_room, round_up};
 use ringmain_wal::names::{PARTITIONS_DIRECTORY, partition_directory, segment_file_name};
 use ringmain_wal::segment::IndexBuilder;
 use ringmain_wal::state::SegmentExtent;
@@ -294,8 +294,8 @@ impl SettleJob {
     fn chunk(&mut self) -> Bytes {
         let front = core::mem::take(&mut self.front);
         let length = round_up((front.len() + self.left_bytes).min(CHUNK_BYTES));
-        let mut chunk = aligned_zeroes(length);
-        chunk[..front.len()].copy_from_slice(&front);
+        let mut chunk = aligned_room(length);
+        chunk.extend_from_slice(&front);
         let mut filled = front.len();
         while filled < length
             && let Some((batch, newest)) = self.left.front()
@@ -308,7 +308,7 @@ impl SettleJob {
                 self.index.append(&header, position);
             }
             let take = (batch.len() - self.taken).min(length - filled);
-            chunk[filled..filled + take].copy_from_slice(&batch[self.taken..self.taken + take]);
+            chunk.extend_from_slice(&batch[self.taken..self.taken + take]);
             filled += take;
             self.taken += take;
             if self.taken == batch.len() {
@@ -318,6 +318,7 @@ impl SettleJob {
         }
         self.position += (filled - front.len()) as u64;
         self.left_bytes -= filled - front.len();
+        chunk.resize(length, 0);
         chunk.freeze()
     }
 }
