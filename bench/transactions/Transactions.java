@@ -47,7 +47,7 @@ public final class Transactions {
         List<Row> rows = new ArrayList<>();
         rows.add(new Row(List.of("1 record, to its commit: p50 ms", "  p99 ms"), Transactions::oneRecord));
         rows.add(new Row(List.of("order acknowledged: p99 ms", "its event seen: p50 ms", "  p99 ms"), Transactions::flow));
-        for (int producers : new int[] {1, 8}) {
+        for (int producers : Boolean.getBoolean("latency.only") ? new int[] {} : new int[] {1, 8}) {
             for (int records : new int[] {100, 1000}) {
                 String load = producers + " x " + records + " records, ";
                 var figures = List.of(load + "flushed: records/s", load + "committed: records/s", "  committed / flushed");
