@@ -172,6 +172,26 @@ pub enum FileOperation {
         /// Its name from now on.
         to: String,
     },
+    /// Give the file `from` the further name `to`, which nothing has, in any directory. Durable once that one is synced.
+    Link {
+        /// A name that it has.
+        from: String,
+        /// Its further one.
+        to: String,
+    },
+    /// Tell how many names the file `path` has, and how many bytes.
+    Status {
+        /// Which.
+        path: String,
+    },
+    /// Give `file` room for `bytes` without writing them: what was not written reads as zeroes. The first write to each block
+    /// takes longer than a later one.
+    Allocate {
+        /// Which.
+        file: FileId,
+        /// How long it is afterwards, at least.
+        bytes: u64,
+    },
     /// Make the directory `path` in a directory that exists. Done as well where the name is taken already.
     CreateDirectory {
         /// Which.
@@ -192,10 +212,13 @@ impl FileOperation {
             | Self::Write { file, .. }
             | Self::Read { file, .. }
             | Self::Sync { file }
+            | Self::Allocate { file, .. }
             | Self::Close { file } => Some(*file),
             Self::SyncDirectory { .. }
             | Self::Remove { .. }
             | Self::Rename { .. }
+            | Self::Link { .. }
+            | Self::Status { .. }
             | Self::CreateDirectory { .. }
             | Self::RemoveDirectory { .. } => None,
         }

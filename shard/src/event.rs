@@ -185,6 +185,13 @@ pub enum FileOutcome {
     Done,
     /// Bytes read; fewer than asked for mean the end of the file.
     Read(Bytes),
+    /// What was asked of a file.
+    Status {
+        /// How many names it has.
+        links: u32,
+        /// How long it is.
+        bytes: u64,
+    },
 }
 
 /// The operating system's numbers for paths that lead to nothing that can be used (errno(3)).
@@ -195,6 +202,11 @@ const EBUSY: i32 = 16;
 const ENOTDIR: i32 = 20;
 const EISDIR: i32 = 21;
 const ELOOP: i32 = 40;
+/// The same for operations that are not known.
+const EXDEV: i32 = 18;
+const EINVAL: i32 = 22;
+const ENOSYS: i32 = 38;
+const EOPNOTSUPP: i32 = 95;
 
 /// Why a file operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,6 +222,8 @@ pub enum FileError {
     Failed(i32),
     /// Fewer bytes were read or written than there have to be.
     Short,
+    /// A segment shares its file, and neither copy of the table there says where its batches lie.
+    Unlisted,
 }
 
 impl FileError {
@@ -222,6 +236,11 @@ impl FileError {
     /// as a mount point, or closed to the broker. That is told of one file or directory and says nothing about the disk's health.
     pub const fn is_about_path(self) -> bool {
         matches!(self, Self::Failed(EPERM | ENOENT | EACCES | EBUSY | ENOTDIR | EISDIR | ELOOP))
+    }
+
+    /// Whether the kernel, a filter of system calls or the filesystem does not know the operation, or it would have to span two filesystems.
+    pub const fn is_unsupported(self) -> bool {
+        matches!(self, Self::Failed(EPERM | EXDEV | EINVAL | ENOSYS | EOPNOTSUPP))
     }
 
     /// Whether there is nothing of that name.
@@ -238,6 +257,9 @@ impl fmt::Display for FileError {
             Self::NotEmpty => out.write_str("the directory is not empty"),
             Self::Failed(number) => write!(out, "operating system error {number}"),
             Self::Short => out.write_str("fewer bytes were read or written than there have to be"),
+            Self::Unlisted => {
+                out.write_str("the table at its end, which says where its batches lie, is damaged")
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ pub mod compaction;
 pub mod computation;
 pub mod effect;
 pub mod event;
+mod gathering;
 pub mod host;
 pub mod inspection;
 pub mod latencies;

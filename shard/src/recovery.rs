@@ -125,7 +125,10 @@ impl Recovery {
         match head.kind {
             EntryKind::Append => self.apply_append(place, head, bytes, charge),
             EntryKind::Carried => self.apply_carried(place, head, bytes, charge),
-            EntryKind::State | EntryKind::CompactedState | EntryKind::TransactionalState => {
+            EntryKind::State
+            | EntryKind::CompactedState
+            | EntryKind::TransactionalState
+            | EntryKind::SharedState => {
                 self.apply_state(place, head, &bytes);
             }
             EntryKind::Truncate => {

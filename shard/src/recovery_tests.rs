@@ -352,6 +352,7 @@ fn a_damaged_partition_has_the_files_that_a_compaction_put_in_the_place_of_other
         created: TimestampMs(1),
         max_timestamp: TimestampMs(1),
         revision,
+        shared: None,
     };
     let state_of = |segment: SegmentExtent| PartitionState {
         log_start: Offset(0),

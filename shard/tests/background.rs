@@ -39,8 +39,15 @@ fn segment(directory: &Path, base: i64, bytes_per_second: u64) -> InspectionRequ
     let bytes = file.len() as u64;
     file.resize(round_up(file.len()), 0);
     let created = TimestampMs(0);
-    let extent =
-        SegmentExtent { base: Offset(base), end, bytes, created, max_timestamp: TimestampMs(7), revision: 0 };
+    let extent = SegmentExtent {
+        base: Offset(base),
+        end,
+        bytes,
+        created,
+        max_timestamp: TimestampMs(7),
+        revision: 0,
+        shared: None,
+    };
     let partition = PartitionId::default();
     let epochs = EpochTable::default();
     let request =

@@ -59,7 +59,10 @@ pub(super) fn describe_entry(head: &EntryHead) -> String {
             let last = head.offset.get() + i64::from(head.records) - 1;
             format!("a batch of the records {} to {last}", head.offset)
         }
-        EntryKind::State | EntryKind::CompactedState | EntryKind::TransactionalState => {
+        EntryKind::State
+        | EntryKind::CompactedState
+        | EntryKind::TransactionalState
+        | EntryKind::SharedState => {
             format!("the state of the partition up to offset {}", head.offset)
         }
         _ => "an entry".to_owned(),

@@ -88,6 +88,14 @@ pub trait Directory: ReadDirectory {
     /// When that failed.
     fn remove(&mut self, path: &str) -> Result<(), DirectoryError>;
 
+    /// The same, which a crash may undo.
+    ///
+    /// # Errors
+    /// When that failed.
+    fn remove_deferred(&mut self, path: &str) -> Result<(), DirectoryError> {
+        self.remove(path)
+    }
+
     /// Makes sure that there is no directory `path`, durably; it is empty.
     ///
     /// # Errors

@@ -374,6 +374,12 @@ impl Directory for DataDirectory {
         removed.map_err(|error| self.failed(path, "remove", &error))
     }
 
+    fn remove_deferred(&mut self, path: &str) -> Result<(), DirectoryError> {
+        self.open = None;
+        unless_missing(fs::remove_file(self.root.join(path)))
+            .map_err(|error| self.failed(path, "remove", &error))
+    }
+
     fn remove_directory(&mut self, path: &str) -> Result<(), DirectoryError> {
         self.open = None;
         let removed =

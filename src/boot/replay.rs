@@ -222,9 +222,11 @@ fn replay_log(
 /// Whether nothing that stood in the log before this entry is needed to know its partition.
 fn is_beginning(head: &EntryHead) -> bool {
     match head.kind {
-        EntryKind::State | EntryKind::CompactedState | EntryKind::TransactionalState | EntryKind::Restart => {
-            true
-        }
+        EntryKind::State
+        | EntryKind::CompactedState
+        | EntryKind::TransactionalState
+        | EntryKind::SharedState
+        | EntryKind::Restart => true,
         kind => kind.is_batch() && head.offset == Offset::ZERO,
     }
 }

@@ -116,7 +116,10 @@ pub(super) fn sweep<'a>(
             living => {
                 let mut is_empty = left.iter().all(|left| left.partition != Some(id));
                 for file in &files {
-                    is_empty &= is_done(directory.remove(&file.path))?;
+                    // Shared ones may be tens of thousands. None is ever written to, and one that comes back goes with the next start.
+                    let remove =
+                        if file.segment.is_shared { Directory::remove_deferred } else { Directory::remove };
+                    is_empty &= is_done(remove(directory, &file.path))?;
                 }
                 if living.is_none() && is_empty {
                     is_done(directory.remove_directory(&path))?;
@@ -306,6 +309,9 @@ fn perform(directory: &mut dyn Directory, mut job: SettleJob) -> Result<Settled,
             | FileOperation::Close { .. }
             | FileOperation::Remove { .. }
             | FileOperation::Rename { .. }
+            | FileOperation::Link { .. }
+            | FileOperation::Status { .. }
+            | FileOperation::Allocate { .. }
             | FileOperation::RemoveDirectory { .. } => {}
         }
         let done: Result<bool, FileError> = job.handle(Ok(outcome));

@@ -114,6 +114,9 @@ pub(super) struct ServeArguments {
     /// Largest of these writes, 64KiB to 1MiB [default: what `tune disk` found, else 1MiB].
     #[arg(long, value_name = "SIZE|auto", value_parser = checked("storage.group_size"))]
     group_size: Option<String>,
+    /// Whether log files full of large batches stay as segments, instead of being copied [default: true].
+    #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
+    write_once: Option<String>,
     /// How fast each shard reads old records for copies on other nodes that lack them, in bytes a second [default: 32MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("cluster.catch_up_rate"))]
     catch_up_rate: Option<String>,
@@ -263,6 +266,7 @@ impl ServeArguments {
             ("storage.log_size", &self.log_size),
             ("storage.groups_in_flight", &self.groups_in_flight),
             ("storage.group_size", &self.group_size),
+            ("storage.write_once", &self.write_once),
             ("storage.scrub_rate", &self.scrub_rate),
             ("storage.scrub_every", &self.scrub_every),
         ];
@@ -317,6 +321,7 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
         pin_cores: values.get("node.pin", parse_bool)? && has_cores,
         memory_bytes: memory.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         log_bytes_max: log_size,
+        writes_once: values.get("storage.write_once", parse_bool)?,
         groups: GroupLimits {
             in_flight: values
                 .get("storage.groups_in_flight", |text| parse_auto(text, parse_groups_in_flight))?,

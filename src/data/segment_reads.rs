@@ -237,7 +237,7 @@ mod tests {
             let base = partition.end();
             for batch in *batches {
                 partition.appended(&BatchHeader::parse(batch).unwrap(), place);
-                partition.frozen(batch.clone().into(), batch.len(), TimestampMs(0));
+                partition.frozen(batch.clone().into(), None, batch.len(), TimestampMs(0));
             }
             partition.advance(partition.end());
             let contents = batches.concat();
@@ -249,6 +249,7 @@ mod tests {
                 created: TimestampMs(0),
                 max_timestamp: TimestampMs(0),
                 revision: 0,
+                shared: None,
             });
             files.insert(segment_file_name(id, base), contents);
         }

@@ -30,6 +30,7 @@ use std::time::{Duration, Instant, SystemTime};
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
+use ringmain_shard::store::SharingConfig;
 use ringmain_shard::store::settle::SettleConfig;
 use ringmain_shard::store::{StoreConfig, UpkeepConfig};
 use ringmain_wal::block::BLOCK_BYTES;
@@ -102,6 +103,8 @@ pub struct ServeOptions {
     pub memory_bytes: Option<usize>,
     /// Bytes of each shard's log.
     pub log_bytes_max: u64,
+    /// Whether log files full of large batches stay as segments.
+    pub writes_once: bool,
     /// How each shard's log is written.
     pub groups: GroupLimits,
     /// How fast and how often segments are inspected and let go.
@@ -127,6 +130,7 @@ impl ServeOptions {
             pin_cores: false,
             memory_bytes: Some(64 << 20),
             log_bytes_max: 256 << 20,
+            writes_once: true,
             groups: GroupLimits::default(),
             upkeep: UpkeepConfig::default(),
             json: false,
@@ -311,7 +315,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
                 leader_epoch,
                 tail_bytes_max,
                 gathered_bytes_max: GATHERED_BYTES_MAX.min(tail_bytes_max / 4),
-                settle: SettleConfig::within(tail_bytes_max, options.log_bytes_max),
+                settle: settling(options, tail_bytes_max),
                 upkeep: options.upkeep.clone(),
             },
             lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
@@ -506,6 +510,13 @@ fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, start
     };
     // Nobody may be listening, and the broker serves all the same.
     let _ = writeln!(std::io::stdout(), "{line}");
+}
+
+/// How a shard with so much memory settles. A log file can stay as it is only where memory has room for it while the next one is filled.
+fn settling(options: &ServeOptions, tail_bytes_max: usize) -> SettleConfig {
+    let config = SettleConfig::within(tail_bytes_max, options.log_bytes_max);
+    let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
+    SettleConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
 }
 
 /// Files of a fifth of the log, so that there is always one to give back; the largest group fits, and none is so large

@@ -99,6 +99,11 @@ impl<'a> Reader<'a> {
         (0..self.count(item_bytes)?).map(|_| item(self)).collect()
     }
 
+    /// What was not taken.
+    pub(crate) fn rest(self) -> &'a [u8] {
+        self.bytes
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }

@@ -7,6 +7,9 @@ use crate::group::{Generation, LogId};
 /// Where the partitions' directories lie.
 pub const PARTITIONS_DIRECTORY: &str = "partitions";
 
+/// In the names of a segment that shares its file.
+const SHARED: &str = "shared";
+
 /// Where file `number` of one log of one generation lives: `logs/0000000007-0003-000012.log`.
 #[must_use]
 pub fn log_file_name(generation: Generation, log: LogId, number: u32) -> String {
@@ -65,12 +68,14 @@ pub struct SegmentName {
     pub base: Offset,
     /// 0 as it was settled; compaction writes what lies there anew, each time under the next number.
     pub revision: u32,
+    /// Its file is a former log file, which it [shares](crate::segment::shared) with other partitions.
+    pub is_shared: bool,
 }
 
 impl From<Offset> for SegmentName {
     /// The segment as it was settled.
     fn from(base: Offset) -> Self {
-        Self { base, revision: 0 }
+        Self { base, revision: 0, is_shared: false }
     }
 }
 
@@ -85,8 +90,8 @@ pub enum SegmentPart {
     Stray,
 }
 
-/// Where a segment of a partition lies: `partitions/…-12/00000000000000004711.log`, and `….2.log` once it was compacted
-/// twice.
+/// Where a segment of a partition lies: `partitions/…-12/00000000000000004711.log`, `….2.log` once it was compacted
+/// twice, and `….shared` where it shares its file.
 #[must_use]
 pub fn segment_file_name(partition: PartitionId, segment: impl Into<SegmentName>) -> String {
     file_name(partition, segment.into(), SegmentPart::Data)
@@ -115,18 +120,20 @@ fn file_name(partition: PartitionId, segment: SegmentName, part: SegmentPart) ->
 pub fn parse_segment_name(name: &str) -> Option<(SegmentName, SegmentPart)> {
     let (stem, extension) = name.rsplit_once('.')?;
     let part = match extension {
-        "log" => SegmentPart::Data,
+        "log" | SHARED => SegmentPart::Data,
         "index" => SegmentPart::Index,
         "stray" => SegmentPart::Stray,
         _ => return None,
     };
     let (base, revision) = stem.split_once('.').unwrap_or((stem, "0"));
+    let is_shared = extension == SHARED || revision == SHARED;
+    let revision = if is_shared { 0 } else { revision.parse().ok()? };
     let base = Offset(base.parse().ok().filter(|&base: &i64| base >= 0)?);
-    let segment = SegmentName { base, revision: revision.parse().ok()? };
+    let segment = SegmentName { base, revision, is_shared };
     (segment_name(segment, part) == name).then_some((segment, part))
 }
 
-fn segment_name(SegmentName { base, revision }: SegmentName, part: SegmentPart) -> String {
+fn segment_name(SegmentName { base, revision, is_shared }: SegmentName, part: SegmentPart) -> String {
     let extension = match part {
         SegmentPart::Data => "log",
         SegmentPart::Index => "index",
@@ -134,6 +141,9 @@ fn segment_name(SegmentName { base, revision }: SegmentName, part: SegmentPart) 
     };
     // An offset has at most 19 digits; 20 are Kafka's width. Kafka's tools take what stands before the first point.
     match revision {
+        // Not `.log`, which tools would take for batches back to back.
+        _ if is_shared && part == SegmentPart::Data => format!("{base:020}.{SHARED}"),
+        _ if is_shared => format!("{base:020}.{SHARED}.{extension}"),
         0 => format!("{base:020}.{extension}"),
         _ => format!("{base:020}.{revision}.{extension}"),
     }
@@ -200,15 +210,15 @@ mod tests {
         );
         let index = index_file_name(partition(12), Offset(4711));
         assert_eq!(index, format!("{directory}/00000000000000004711.index"));
-        let compacted = segment_file_name(partition(12), SegmentName { base: Offset(4711), revision: 2 });
+        let compacted = segment_file_name(partition(12), SegmentName { revision: 2, ..Offset(4711).into() });
         assert_eq!(compacted, format!("{directory}/00000000000000004711.2.log"));
 
         for partition in [partition(0), partition(u32::MAX), PartitionId::METADATA, PartitionId::default()] {
             let directory = partition_directory(partition);
             let name = directory.strip_prefix("partitions/").unwrap();
             assert_eq!(parse_partition_directory(name), Some(partition));
-            for (base, revision) in [(0, 0), (i64::MAX, 0), (0, 1), (i64::MAX, u32::MAX)] {
-                let segment = SegmentName { base: Offset(base), revision };
+            for (base, revision) in [(0, 0), (i64::MAX, 0), (0, 1), (i64::MAX, u32::MAX), (9, 0)] {
+                let segment = SegmentName { base: Offset(base), revision, is_shared: base == 9 };
                 let within = |path: String| path[directory.len() + 1..].to_owned();
                 let [data, index] =
                     [segment_file_name(partition, segment), index_file_name(partition, segment)].map(within);
@@ -244,6 +254,9 @@ mod tests {
             "00000000000000004711.",
             "00000000000000004711.tmp",
             "00000000000000004711.log.log",
+            "00000000000000004711.shared.log",
+            "00000000000000004711.shared.shared",
+            "00000000000000004711.1.shared",
             "00000000000000004711.0.log",
             "00000000000000004711.01.log",
             "00000000000000004711.1.2.log",

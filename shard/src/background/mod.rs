@@ -307,6 +307,7 @@ mod tests {
             created,
             max_timestamp,
             revision: 0,
+            shared: None,
         };
         let partition = PartitionId::default();
         let epochs = EpochTable::default();

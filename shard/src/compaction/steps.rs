@@ -93,7 +93,7 @@ impl Compaction {
     /// Bytes that the next operation reads or writes, for whoever slows it down.
     pub fn next_bytes(&self) -> u64 {
         match (self.step, &self.output) {
-            (Step::ReadSource, _) => u64::from(self.walk.next_read().1),
+            (Step::ReadSource, _) => self.walk.next_bytes(),
             (Step::Write { .. }, Some(output)) => output.bytes.len() as u64,
             _ => 0,
         }
@@ -111,10 +111,7 @@ impl Compaction {
                 let path = self.source_path();
                 FileOperation::Open { file: source, path, mode: OpenMode::Read }
             }
-            Step::ReadSource => {
-                let (position, length) = self.walk.next_read();
-                FileOperation::Read { file: source, position, length }
-            }
+            Step::ReadSource => self.walk.poll(self.request.partition, source),
             Step::CloseSource => FileOperation::Close { file: source },
             Step::OpenTarget => {
                 FileOperation::Open { file: target, path: self.target_path(), mode: OpenMode::Replace }
@@ -139,9 +136,11 @@ impl Compaction {
 
     /// The operation ended. What is written may be told after that.
     pub fn handle(&mut self, outcome: Result<FileOutcome, FileError>) {
+        let outcome = if self.step == Step::ReadSource { self.walk.gather(outcome) } else { Some(outcome) };
         let outcome = match outcome {
-            Ok(outcome) => outcome,
-            Err(error) => return self.fail(error),
+            Some(Ok(outcome)) => outcome,
+            Some(Err(error)) => return self.fail(error),
+            None => return,
         };
         self.step = match self.step {
             Step::OpenSource => {
@@ -150,7 +149,7 @@ impl Compaction {
             }
             Step::ReadSource => match outcome {
                 FileOutcome::Read(bytes) => self.handle_piece(&bytes),
-                FileOutcome::Done => unreachable!("a read gives bytes"),
+                other => unreachable!("a read gave {other:?}"),
             },
             Step::CloseSource => {
                 self.is_open[SOURCE] = false;
@@ -289,6 +288,7 @@ impl Compaction {
             created: created.unwrap_or(TimestampMs(0)),
             max_timestamp: index.max_timestamp(),
             revision: target.revision,
+            shared: None,
         };
         let compacted_upto = (!self.is_judged(group + 1)).then(|| self.sieve.upto());
         let forgotten_upto = self.sieve.forgotten_upto();

@@ -132,6 +132,7 @@ impl Log {
             created: TimestampMs(0),
             max_timestamp: TimestampMs(0),
             revision: 0,
+            shared: None,
         };
         self.extents.push(extent);
         self.files.by_path.insert(segment_file_name(PartitionId::default(), extent.name()), bytes);
@@ -139,10 +140,10 @@ impl Log {
 
     fn request(&self, now: i64, keys_max: usize, together: usize) -> CompactionRequest {
         let groups = self.extents.chunks(together).map(|sources| {
-            let SegmentName { base, revision } = sources[0].name();
+            let SegmentName { base, revision, .. } = sources[0].name();
             CompactionGroup {
                 sources: sources.to_vec(),
-                target: SegmentName { base, revision: revision + 1 },
+                target: SegmentName { base, revision: revision + 1, is_shared: false },
             }
         });
         CompactionRequest {

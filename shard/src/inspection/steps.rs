@@ -61,7 +61,7 @@ impl Inspection {
 
     /// Bytes that the next operation reads, for whoever slows it down.
     pub fn next_bytes(&self) -> u64 {
-        if self.step == Step::ReadSegment { u64::from(self.walk.next_read().1) } else { 0 }
+        if self.step == Step::ReadSegment { self.walk.next_bytes() } else { 0 }
     }
 
     /// The next operation; nothing else may be under way. None once it is done.
@@ -73,10 +73,7 @@ impl Inspection {
             Step::OpenIndex => open(self.request.index_path(), OpenMode::Read),
             Step::ReadIndex => FileOperation::Read { file, position: 0, length: INDEX_FILE_BYTES_MAX as u32 },
             Step::OpenSegment => open(self.request.path(), OpenMode::Read),
-            Step::ReadSegment => {
-                let (position, length) = self.walk.next_read();
-                FileOperation::Read { file, position, length }
-            }
+            Step::ReadSegment => self.walk.poll(self.request.partition, file),
             Step::CloseIndex | Step::CloseSegment | Step::CloseLast => FileOperation::Close { file },
             Step::ReplaceIndex => open(self.request.index_path(), OpenMode::Replace),
             Step::WriteIndex => {
@@ -90,6 +87,8 @@ impl Inspection {
 
     /// The operation ended.
     pub fn handle(&mut self, outcome: Result<FileOutcome, FileError>) {
+        let outcome = if self.step == Step::ReadSegment { self.walk.gather(outcome) } else { Some(outcome) };
+        let Some(outcome) = outcome else { return };
         self.step = match (self.step, outcome) {
             // Whatever is wrong with the index file, it is made anew, and tells more if that fails.
             (Step::OpenIndex, Err(_)) => Step::OpenSegment,

@@ -37,8 +37,15 @@ fn segment(batches: usize) -> (InspectionRequest, Vec<u8>) {
     }
     let bytes = file.len() as u64;
     file.resize(round_up(file.len()), 0);
-    let extent =
-        SegmentExtent { base: Offset(100), end, bytes, created: TimestampMs(0), max_timestamp, revision: 0 };
+    let extent = SegmentExtent {
+        base: Offset(100),
+        end,
+        bytes,
+        created: TimestampMs(0),
+        max_timestamp,
+        revision: 0,
+        shared: None,
+    };
     let partition = PartitionId::default();
     let mut epochs = EpochTable::default();
     epochs.record(LeaderEpoch(1), Offset(0));

@@ -1,13 +1,19 @@
 //! Proves the batches of a segment, piece by piece, and indexes them on the way.
 
+use std::sync::Arc;
+
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
+use ringmain_wal::segment::shared::Part;
 use ringmain_wal::segment::{Index, IndexBuilder, IndexFooter, Scan, ScanEnd, SegmentDamage};
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
-use ringmain_wire::ids::{Offset, TimestampMs};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::InspectionDamage;
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
+use crate::effect::{FileId, FileOperation};
+use crate::event::{FileError, FileOutcome};
+use crate::gathering::{Gathering, Wanted};
 use crate::partition::epochs::EpochTable;
 
 /// Bytes read at a time, unless a batch is longer.
@@ -32,6 +38,10 @@ pub(crate) struct Walk {
     index: IndexBuilder,
     /// Bytes that the next piece has to bring.
     needed_bytes: usize,
+    /// Where its batches lie in a file that it shares, once that is known.
+    part: Option<Arc<Part>>,
+    /// The next piece out of such a file, and the number of its operation under way.
+    gathering: Option<(Gathering, usize)>,
 }
 
 /// What a piece came to.
@@ -58,11 +68,41 @@ impl Walk {
             max_timestamp: TimestampMs(i64::MIN),
             index: IndexBuilder::new(),
             needed_bytes: HEADER_BYTES,
+            part: None,
+            gathering: None,
         }
     }
 
+    /// Bytes that the next operation counts for, for whoever slows it down.
+    pub(crate) fn next_bytes(&self) -> u64 {
+        if self.gathering.is_some() { 0 } else { self.next_read().1.into() }
+    }
+
+    /// The next read of its file, which is open as `file`. What comes of it is [gathered](Self::gather).
+    pub(crate) fn poll(&mut self, partition: PartitionId, file: FileId) -> FileOperation {
+        let (position, length) = self.next_read();
+        let Some(shared) = self.extent.shared else { return FileOperation::Read { file, position, length } };
+        let wanted = Wanted { partition, base: self.extent.base, shared, position, length };
+        let (gathering, number) =
+            self.gathering.get_or_insert_with(|| (Gathering::new(wanted, self.part.take()), 0));
+        let (next, operation) = gathering.poll(file).expect("what has not ended has more to read");
+        *number = next;
+        operation
+    }
+
+    /// What came of that read, as it would have on a file of its own; none while a piece needs further reads.
+    pub(crate) fn gather(
+        &mut self,
+        outcome: Result<FileOutcome, FileError>,
+    ) -> Option<Result<FileOutcome, FileError>> {
+        let Some((gathering, number)) = &mut self.gathering else { return Some(outcome) };
+        let read = gathering.handle(*number, outcome)?;
+        self.part = self.gathering.take().and_then(|(gathering, _)| gathering.part());
+        Some(read.map(FileOutcome::Read))
+    }
+
     /// The whole blocks that come next: position and length, in bytes.
-    pub(crate) fn next_read(&self) -> (u64, u32) {
+    fn next_read(&self) -> (u64, u32) {
         let end = self.position + self.unproved.len() as u64;
         let position = end - end % BLOCK_BYTES as u64;
         let before = (end - position) as usize;

@@ -37,8 +37,8 @@ pub use self::isolation::Isolation;
 pub use self::shown::with_records;
 
 /// Parts of a state in the log, in bytes: what every one has, with the entry's own head; a segment; a leader epoch.
-const STATE_HEAD_BYTES: usize = 136;
-const STATE_SEGMENT_BYTES: usize = 44;
+const STATE_HEAD_BYTES: usize = 144;
+pub(crate) const STATE_SEGMENT_BYTES: usize = 60;
 const STATE_EPOCH_BYTES: usize = 12;
 
 /// One partition as this node has it.
@@ -294,12 +294,12 @@ impl Partition {
         self.end = base_offset.plus(header.offsets());
     }
 
-    /// The log group of the oldest gathered batch has left at `now`; `bytes` is that batch within it, `charge` the memory it
-    /// holds.
+    /// The log group of the oldest gathered batch has left at `now`; `bytes` is that batch, which stands at `position` of the
+    /// file, `charge` the memory it holds.
     ///
     /// # Panics
     /// When no batch was gathered.
-    pub fn frozen(&mut self, bytes: Bytes, charge: usize, now: TimestampMs) {
+    pub fn frozen(&mut self, bytes: Bytes, position: Option<u32>, charge: usize, now: TimestampMs) {
         let gathered = self.gathering.pop_front().expect("a batch is frozen after it was appended");
         self.tail.push(TailBatch {
             base_offset: gathered.base_offset,
@@ -308,6 +308,7 @@ impl Partition {
             bytes,
             charge,
             place: gathered.place,
+            position,
             arrived: Some(now),
         });
     }

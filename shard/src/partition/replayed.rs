@@ -40,6 +40,7 @@ impl Partition {
             charge,
             place,
             arrived: None,
+            position: None,
         });
         // A state may have moved the log start before the batches that were carried behind it.
         self.let_go_below_log_start();

@@ -73,7 +73,8 @@ impl Segments {
 
     /// The segment named by its base.
     pub fn based(&self, base: Offset) -> Option<&SegmentExtent> {
-        self.extents.iter().rfind(|extent| extent.base == base)
+        let place = self.extents.binary_search_by_key(&base, |extent| extent.base).ok()?;
+        self.extents.get(place)
     }
 
     /// The ages of all.
@@ -185,6 +186,7 @@ mod tests {
             created: TimestampMs(0),
             max_timestamp: TimestampMs(end),
             revision: 0,
+            shared: None,
         }
     }
 

@@ -40,6 +40,8 @@ pub struct TailBatch {
     pub charge: usize,
     /// Where in the log it stands.
     pub place: LogPlace,
+    /// Where in that group's file; none if it was put into the log again, or before this start.
+    pub position: Option<u32>,
     /// When it came; none if that was before this start.
     pub arrived: Option<TimestampMs>,
 }
@@ -127,6 +129,7 @@ impl Tail {
             batch.bytes = carried.bytes;
             batch.charge = carried.charge;
             batch.place = carried.place;
+            batch.position = None;
         }
     }
 
@@ -168,6 +171,7 @@ mod tests {
                 charge: 1,
                 place: LogPlace::default(),
                 arrived: None,
+                position: None,
             });
         }
         for offset in start - 2..end + 2 {

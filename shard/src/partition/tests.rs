@@ -26,7 +26,7 @@ fn partition(batches: i32, durable: i32) -> Partition {
             Admission::Append { base_offset, leader_epoch: LeaderEpoch(1) }
         );
         partition.appended(&header, place(number as u64));
-        partition.frozen(stamped(&batch(7, 0, number * 2, 2), base_offset), 100, TimestampMs(0));
+        partition.frozen(stamped(&batch(7, 0, number * 2, 2), base_offset), None, 100, TimestampMs(0));
     }
     partition.advance(Offset(i64::from(durable) * 2));
     partition
@@ -77,7 +77,7 @@ fn truncation_reaches_batches_whose_group_has_not_left() {
         panic!("forgotten")
     };
     assert_eq!(remembered.base_offset, Offset(2));
-    partition.frozen(stamped(&batch(7, 0, 2, 2), Offset(2)), 100, TimestampMs(0));
+    partition.frozen(stamped(&batch(7, 0, 2, 2), Offset(2)), None, 100, TimestampMs(0));
     assert_eq!(partition.tail().batches().count(), 2);
 }
 
@@ -91,6 +91,7 @@ fn truncation_cuts_a_compacted_segment_between_its_own_batches() {
         created: TimestampMs(0),
         max_timestamp: TimestampMs(0),
         revision,
+        shared: None,
     };
     partition.settled(extent(0));
     partition.segments.close();
@@ -126,6 +127,7 @@ fn extent(from: i64, end: i64) -> SegmentExtent {
         created: TimestampMs(0),
         max_timestamp: TimestampMs(1_001),
         revision: 0,
+        shared: None,
     }
 }
 
@@ -188,7 +190,7 @@ fn a_state_logged_before_a_cut_settles_nothing_behind_it() {
     partition.truncate(Offset(2), place(11));
     let header = header(7, 0, 2, 2);
     partition.appended(&header, place(12));
-    partition.frozen(stamped(&batch(7, 0, 2, 2), Offset(2)), 100, TimestampMs(0));
+    partition.frozen(stamped(&batch(7, 0, 2, 2), Offset(2)), None, 100, TimestampMs(0));
     partition.advance(Offset(4));
     partition.state_logged(place(10), Offset(6), 0);
     partition.evict(place(99));
@@ -321,7 +323,7 @@ fn readers_are_shown_no_batch_without_a_record_for_them() {
     let mut partition = Partition::new(PartitionId::default(), LeaderEpoch(1));
     for bytes in &batches {
         partition.appended(&BatchHeader::parse(bytes).unwrap(), place(1));
-        partition.frozen(bytes.clone(), 100, TimestampMs(0));
+        partition.frozen(bytes.clone(), None, 100, TimestampMs(0));
     }
     partition.advance(Offset(10));
     let both = [&batches[1][..], &batches[3]].concat();

@@ -51,7 +51,7 @@ fn append(partition: &mut Partition, batch: &[u8]) {
     let header = BatchHeader::parse(&batch).unwrap();
     partition.note_transactional(&header, &batch);
     partition.appended(&header, LogPlace::default());
-    partition.frozen(batch.into(), 0, TimestampMs(0));
+    partition.frozen(batch.into(), None, 0, TimestampMs(0));
 }
 
 fn end(partition: &mut Partition, marker: Marker) {
@@ -177,6 +177,7 @@ fn settle(partition: &mut Partition, end: usize) -> PartitionState {
             created,
             max_timestamp: created,
             revision: 0,
+            shared: None,
         });
     }
     partition.state_logging(LogPlace::default());

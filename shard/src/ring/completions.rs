@@ -81,7 +81,13 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 }
                 Err(errno) => self.file_done(token, Err(opening_error(errno))),
             },
+            FileCall::Status { status, .. } => {
+                let status = result.map(|_| FileOutcome::Status { links: status.links, bytes: status.bytes });
+                self.file_event(token, status.map_err(opening_error));
+            }
             FileCall::Sync { .. }
+            | FileCall::Link { .. }
+            | FileCall::Allocate { .. }
             | FileCall::SyncDirectory { .. }
             | FileCall::Rename { .. }
             | FileCall::Close { .. } => {

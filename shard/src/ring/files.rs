@@ -64,6 +64,15 @@ impl Files {
             FileOperation::Rename { from, to } => {
                 FileCall::Rename { directory, from: relative(from), to: relative(to) }
             }
+            FileOperation::Link { from, to } => {
+                FileCall::Link { directory, from: relative(from), to: relative(to) }
+            }
+            FileOperation::Status { path } => {
+                FileCall::Status { directory, path: relative(path), status: Box::default() }
+            }
+            FileOperation::Allocate { file, bytes } => {
+                FileCall::Allocate { file: self.descriptor(file), bytes }
+            }
             FileOperation::CreateDirectory { path } => {
                 FileCall::CreateDirectory { directory, path: relative(path) }
             }

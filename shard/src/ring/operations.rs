@@ -52,9 +52,28 @@ pub(super) enum FileCall {
     Remove { directory: RawFd, path: CString, flags: i32 },
     /// Give a file another name.
     Rename { directory: RawFd, from: CString, to: CString },
+    /// Give a file a further name.
+    Link { directory: RawFd, from: CString, to: CString },
+    /// Ask for the number of a file's names, and its length.
+    Status { directory: RawFd, path: CString, status: Box<Status> },
+    /// Give a file room.
+    Allocate { file: RawFd, bytes: u64 },
     /// Make a directory.
     CreateDirectory { directory: RawFd, path: CString },
 }
+
+/// What is used of `struct statx` (include/uapi/linux/stat.h), which not every C library declares.
+#[derive(Debug, Default)]
+#[repr(C)]
+pub(super) struct Status {
+    _before_links: [u64; 2],
+    pub(super) links: u32,
+    _before_bytes: [u32; 5],
+    pub(super) bytes: u64,
+    _rest: [u64; 26],
+}
+
+const _: () = assert!(size_of::<Status>() == 256 && core::mem::offset_of!(Status, bytes) == 40);
 
 /// The rights of new files, before the process's mask.
 pub(super) const FILE_MODE: u32 = 0o640;

@@ -28,7 +28,8 @@ impl Store {
             self.pending.push_void(sequence);
             let named = gone.partition.segments().extents().iter().map(SegmentExtent::name);
             let begun = gone.begun.iter().copied().map(SegmentName::from);
-            let segments = named.chain(begun).chain(self.compaction.begun(id)).collect();
+            let segments =
+                named.chain(begun).chain(self.compaction.begun(id)).chain(self.sharing.begun(id)).collect();
             let strays = gone.partition.segments().strays().to_vec();
             // Its directory may be there although nothing is known to lie in it.
             self.removal.promise(sequence, Void::Partition { id, segments, strays });

@@ -19,6 +19,7 @@ use crate::compaction::{
 };
 use crate::effect::{Effect, Effects};
 use crate::partition::Partition;
+use crate::partition::transactions::AbortedSet;
 use crate::time::{Mono, Now};
 
 /// After a compaction that could not be, for want of room, descriptors or an executor.
@@ -52,6 +53,8 @@ struct UnderWay {
     /// What was deleted below is forgotten.
     deletions_upto: Offset,
     only_aborted: bool,
+    /// Not even those go: only the files are others.
+    is_copy: bool,
     is_cancelled: bool,
 }
 
@@ -121,9 +124,15 @@ impl Store {
         let clock = self.clock(now);
         if self.compaction.due.is_none_or(|due| due <= now.mono) {
             self.compaction.due = Some(now.mono + self.config.upkeep.compaction_every);
-            self.compaction.is_wanted = self.residents.iter().flatten().any(Resident::may_be_compacted);
+            self.compaction.is_wanted =
+                self.sparse.has_found() || self.residents.iter().flatten().any(Resident::may_be_compacted);
             if self.is_ready() {
                 self.look_for_aged(clock);
+                if self.sparse.has_found()
+                    && self.residents.iter().flatten().all(|here| self.copyable(here).is_none())
+                {
+                    self.sparse.take_next();
+                }
                 self.compaction.candidates = self.dirty_partitions(clock);
             }
         }
@@ -133,16 +142,19 @@ impl Store {
             return self.compaction.candidates.clear();
         }
         let mut candidates = core::mem::take(&mut self.compaction.candidates);
-        let next = core::iter::from_fn(|| candidates.pop())
-            .find_map(|id| self.compaction_of(id, clock).or_else(|| self.purge_of(id, clock)));
+        let next = core::iter::from_fn(|| candidates.pop()).find_map(|id| {
+            let sifting = self.compaction_of(id, clock).or_else(|| self.purge_of(id, clock));
+            sifting.map(|request| (request, false)).or_else(|| Some((self.copy_of(id, clock)?, true)))
+        });
         self.compaction.candidates = candidates;
-        if let Some(request) = next {
+        if let Some((request, is_copy)) = next {
             self.compaction.under_way = Some(UnderWay {
                 partition: request.partition,
                 truncations: self.partition(request.partition).map_or(0, Partition::truncations),
                 groups: request.groups.clone(),
                 deletions_upto: request.deletions_upto,
                 only_aborted: request.only_aborted,
+                is_copy,
                 is_cancelled: false,
             });
             effects.push(Effect::Compact { request: Box::new(request) });
@@ -228,6 +240,7 @@ impl Store {
         let Replacement { sources, segment, index, compacted_upto, forgotten_upto } = replacement;
         let truncations = self.compaction.under_way.as_ref().map(|under_way| under_way.truncations);
         let only_aborted = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.only_aborted);
+        let is_copy = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.is_copy);
         let Some(&slot) = self.slots.get(&id) else { return false };
         let partition = &mut super::resident(&mut self.residents, slot).partition;
         if Some(partition.truncations()) != truncations
@@ -239,10 +252,10 @@ impl Store {
         partition.note_forgotten(forgotten_upto);
         // Their records went with a pass before this one: nobody reads them any more.
         partition.forget_aborted(forgotten_upto);
-        if only_aborted {
-            self.handle_purged(slot, segment.end);
-        } else {
+        if !only_aborted {
             super::resident(&mut self.residents, slot).arrivals.forget_below(segment.end);
+        } else if !is_copy {
+            self.handle_purged(slot, segment.end);
         }
         for source in &sources {
             self.reading.forget(id, Some(source.base), effects);
@@ -298,7 +311,9 @@ impl Store {
     fn dirty_partitions(&self, clock: Clock) -> Vec<PartitionId> {
         let dirty = self.residents.iter().flatten().filter_map(|here| {
             let purge = || here.purgeable(self.aborted_kept()).map(|_| (true, 0));
-            let urgency = self.compactable(here, clock).map(|(_, urgency)| urgency).or_else(purge)?;
+            let copy = || self.copyable(here).map(|_| (false, 0));
+            let urgency =
+                self.compactable(here, clock).map(|(_, urgency)| urgency).or_else(purge).or_else(copy)?;
             Some((urgency, here.partition.id()))
         });
         let mut dirty: Vec<_> = dirty.collect();
@@ -344,6 +359,20 @@ impl Store {
         let request = self.request_for(here, extents.iter().map(alone).collect(), clock)?;
         // So no keys are read.
         Some(CompactionRequest { only_aborted: true, compacted_upto: extents.last()?.end, ..request })
+    }
+
+    /// Segments in shared files that are being emptied.
+    fn copyable(&self, here: &Resident) -> Option<Vec<SegmentExtent>> {
+        self.sparse.segments_of(&here.partition).filter(|it| self.can_write_anew(&here.partition, it))
+    }
+
+    /// That segments get files of their own, with all that they hold, where little is needed of those that they share.
+    fn copy_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
+        let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+        let extents = self.copyable(here)?;
+        let request = self.request_for(here, group(&extents, &here.limits), clock)?;
+        let (aborted, compacted_upto) = (AbortedSet::default(), extents.last()?.end);
+        Some(CompactionRequest { only_aborted: true, aborted, compacted_upto, ..request })
     }
 
     /// The compaction of a partition, if that is due.
@@ -419,7 +448,7 @@ fn dirty_parts(extents: &[SegmentExtent], compacted_upto: Offset) -> u32 {
 
 /// What a segment is called once it is written anew.
 const fn next_name(extent: &SegmentExtent) -> SegmentName {
-    SegmentName { base: extent.base, revision: extent.revision + 1 }
+    SegmentName { base: extent.base, revision: extent.revision + 1, is_shared: false }
 }
 
 /// Neighbours that fit one segment together and go at about the same time, each group under the next revision of its first.
@@ -462,6 +491,7 @@ mod tests {
             created: TimestampMs(0),
             max_timestamp: TimestampMs(hour * HOUR_MS),
             revision: 0,
+            shared: None,
         };
         let extents: Vec<SegmentExtent> = (0..48).map(extent).collect();
         let joined = |retention_ms: Option<u64>| -> Vec<usize> {

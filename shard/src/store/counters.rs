@@ -17,10 +17,16 @@ pub struct StoreCounters {
     pub log_syncs: u64,
     /// Bytes put into segments.
     pub settled_bytes: u64,
+    /// Of these, bytes that were not written again, because their log file has stayed.
+    pub shared_bytes: u64,
     /// Batches put into the log again.
     pub carried: u64,
     /// Log files given back.
     pub log_files_recycled: u64,
+    /// Shared files that became log files again.
+    pub shared_files_reused: u64,
+    /// Log files that were given room and no zeroes.
+    pub log_files_allocated: u64,
     /// Reads from segments.
     pub segment_reads: u64,
     /// Segments found sound by an inspection.

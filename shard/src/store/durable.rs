@@ -11,7 +11,7 @@ use crate::time::{Mono, Now};
 use super::pending::{PendingEntry, PendingKind, StoredBatch};
 use super::removal::Void;
 use super::token::StoreToken;
-use super::{Appended, Completion, Store, resident};
+use super::{Appended, Completion, Resident, Store, resident};
 
 impl Store {
     /// Lets gathered groups go ahead of [`finish_turn`](Self::finish_turn), which does so too, behind all else.
@@ -29,7 +29,7 @@ impl Store {
         }
     }
 
-    pub(super) fn start_group<M>(&mut self, group: GroupWrite, now: Now, effects: &mut Effects<M>) {
+    pub(super) fn start_group<M>(&mut self, mut group: GroupWrite, now: Now, effects: &mut Effects<M>) {
         self.pending.handle_started(group.sequence, now.mono);
         let entries = self.pending.entries(group.sequence);
         assert_eq!(
@@ -43,12 +43,16 @@ impl Store {
         let charge = group.bytes.len().checked_div(batches).unwrap_or(0);
         let has_new = group.entries.iter().any(|entry| entry.head.kind == EntryKind::Append);
         let place = LogPlace { generation: self.config.commit.generation, sequence: group.sequence };
-        for (entry, placed) in entries.iter().zip(group.entries).filter(|(entry, _)| !entry.cut) {
+        let mut contents = self.sharing.contents();
+        for (entry, placed) in entries.iter().zip(&mut group.entries).filter(|(entry, _)| !entry.cut) {
+            let bytes = core::mem::take(&mut placed.bytes);
             match entry.kind {
                 PendingKind::Append { .. } => {
                     self.stages.queue.record(now.mono.since(entry.since), 1);
-                    let partition = &mut resident(&mut self.residents, entry.slot).partition;
-                    partition.frozen(placed.bytes, charge, now.wall);
+                    let Resident { partition, limits, .. } = resident(&mut self.residents, entry.slot);
+                    contents.add(bytes.len(), limits);
+                    let position = u32::try_from(group.position + u64::from(placed.head.position)).ok();
+                    partition.frozen(bytes, position, charge, now.wall);
                     if partition.is_replicated() {
                         self.frozen.insert(entry.slot);
                     }
@@ -57,9 +61,10 @@ impl Store {
                 // In memory its newer copy takes its place at once; the log keeps the older one until this is durable,
                 // because nothing is recycled before the window ends.
                 PendingKind::Carried { base_offset } => {
-                    let partition = &mut resident(&mut self.residents, entry.slot).partition;
+                    let Resident { partition, limits, .. } = resident(&mut self.residents, entry.slot);
+                    contents.add(bytes.len(), limits);
                     let charged = partition.tail().charged_bytes();
-                    partition.carried(base_offset, Carried { bytes: placed.bytes, charge, place });
+                    partition.carried(base_offset, Carried { bytes, charge, place });
                     self.tail_bytes = self.tail_bytes - charged + partition.tail().charged_bytes();
                     self.counters.carried += 1;
                 }
@@ -69,6 +74,7 @@ impl Store {
                 | PendingKind::EpochStart { .. } => {}
             }
         }
+        self.sharing.note_group(&group, contents, !self.writing.is_empty(), self.config.commit.file_bytes);
         if has_new {
             self.settling.note_group(place, group.bytes.len(), &self.config.settle);
         }
@@ -128,6 +134,7 @@ impl Store {
             for entry in &group.duplicates {
                 self.apply_durable(group.sequence, entry, true, effects);
             }
+            self.pending.give_back(group);
         }
         self.removal.handle_durable(mark);
         self.handle_floor_durable(mark);

@@ -1,7 +1,9 @@
 //! Prepares log files: written and synced with their directory before a group may go into one.
 //!
 //! Where a former log file was kept, the next one is that file under another name, as it is: groups say which file they
-//! belong to. Nothing has to be allocated, written or discarded then. Otherwise a new one is made of zeroes.
+//! belong to. Nothing has to be allocated, written or discarded then. Otherwise a new one is made of zeroes, because a synced write
+//! to a block that was never written takes twice as long. Only a log that gets large batches without a pause does without them: they would
+//! take half of what the disk can do.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -43,6 +45,10 @@ pub(super) struct Preparation {
     shortage: Option<FileError>,
     /// There was no room for all of the first file, and it is asked for with less.
     is_reduced: bool,
+    /// The last file that was given room and no zeroes, and the one before.
+    allocated: [Option<u32>; 2],
+    /// The filesystem has not refused that.
+    can_allocate: bool,
 }
 
 #[derive(Debug)]
@@ -52,6 +58,8 @@ enum Step {
     Zeroing(Target, u64),
     /// So many bytes are there; more are not wanted yet.
     Pausing(Target, u64),
+    /// The rest is given room, and not written.
+    Allocating(Target, u64),
     Syncing(Target),
     /// It was a former log file, and is one no more.
     Renaming(Target),
@@ -91,6 +99,8 @@ impl Preparation {
             spares_until: Mono(0),
             shortage: None,
             is_reduced: false,
+            allocated: [None; 2],
+            can_allocate: true,
         }
     }
 
@@ -118,6 +128,7 @@ impl Preparation {
             Step::Opening(target)
             | Step::Zeroing(target, _)
             | Step::Pausing(target, _)
+            | Step::Allocating(target, _)
             | Step::Syncing(target)
             | Step::Renaming(target)
             | Step::Discarding(target)
@@ -181,6 +192,21 @@ impl Preparation {
         }
     }
 
+    /// The rest of the file gets room and no zeroes.
+    fn allocate<M>(&mut self, effects: &mut Effects<M>) {
+        if let Step::Pausing(target, written) = &self.step {
+            let operation =
+                FileOperation::Allocate { file: FileId(target.file.number), bytes: target.file.bytes };
+            self.step = Step::Allocating(target.clone(), *written);
+            effects.push(Effect::File { token: StoreToken::Prepare.encode(), operation });
+        }
+    }
+
+    /// Whether most of this file was never written when it became ready. Known of the one in use, and the one ahead.
+    pub(super) fn is_allocated(&self, number: u32) -> bool {
+        self.allocated.contains(&Some(number))
+    }
+
     /// Asks for the file again if it is time.
     pub(super) fn handle_time<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.retry_at().is_none_or(|due| now < due) {
@@ -206,7 +232,12 @@ impl Preparation {
         match result {
             Err(error) if error.is_shortage() => self.give_up(now, error, effects),
             Err(error) if error.is_missing() && self.is_opening_spare() => self.do_without_spare(effects),
-            Err(error) => return Err(error),
+            Err(error) => match &self.step {
+                Step::Allocating(target, written) if error.is_unsupported() => {
+                    (self.step, self.can_allocate) = (Step::Pausing(target.clone(), *written), false);
+                }
+                _ => return Err(error),
+            },
             Ok(_) => return Ok(self.go_on(now, effects)),
         }
         Ok(None)
@@ -226,6 +257,11 @@ impl Preparation {
                 return None;
             }
             Step::Zeroing(target, _) => {
+                let operation = FileOperation::Sync { file: FileId(target.file.number) };
+                (Step::Syncing(target), operation)
+            }
+            Step::Allocating(target, _) => {
+                self.allocated = [Some(target.file.number), self.allocated[0]];
                 let operation = FileOperation::Sync { file: FileId(target.file.number) };
                 (Step::Syncing(target), operation)
             }
@@ -311,6 +347,7 @@ impl Preparation {
             // Its name may be there even so.
             Step::Opening(target) => target,
             Step::Zeroing(target, _)
+            | Step::Allocating(target, _)
             | Step::Syncing(target)
             | Step::Renaming(target)
             | Step::SyncingDirectory(target) => {
@@ -348,7 +385,24 @@ impl Store {
             let path = self.path(file.number);
             self.preparation.start(file, path, effects);
         }
-        self.preparation.go_on_until(self.commit.prepared_bytes_wanted(), effects);
+        let (wanted_bytes, file_bytes) = (self.commit.prepared_bytes_wanted(), self.config.commit.file_bytes);
+        if self.sharing.is_busy() && self.preparation.can_allocate && !self.preparation.is_held_up() {
+            // Late, so that zeroes can still be written if the load ends.
+            if wanted_bytes >= file_bytes / 2 {
+                self.preparation.allocate(effects);
+            }
+        } else if !self.sharing.is_bulk()
+            && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
+        {
+            // Small batches would be slow until it is full.
+            self.preparation.go_on_until(u64::MAX, effects);
+            let has_room = !self.lacks_log(false, self.commit.gathered_bytes() + file_bytes as usize);
+            if has_room && !self.is_disk_full() && self.commit.leave_file() {
+                self.sharing.note_left_early();
+            }
+        } else {
+            self.preparation.go_on_until(wanted_bytes, effects);
+        }
     }
 }
 

@@ -36,6 +36,12 @@ pub struct CompactionLimits {
 }
 
 impl PartitionLimits {
+    /// After how many milliseconds a record is to be gone from the disk that is old, or replaced; the largest number that Kafka has is never.
+    pub(super) fn lifetime_ms(&self) -> u64 {
+        let replaced_ms = self.compaction.map_or(u64::MAX, |compaction| compaction.lag_max_ms);
+        self.retention_ms.unwrap_or(u64::MAX).min(replaced_ms).min(i64::MAX.unsigned_abs())
+    }
+
     /// What may wait for a sync of a partition that has several copies, or one. Copies forget deletions once all have them: one that
     /// lost some again with its power could never go on with the others.
     pub fn flush_of(&self, is_replicated: bool) -> Option<FlushBound> {

@@ -4,9 +4,9 @@
 //! effects, and what becomes durable back to partitions and to whoever waits.
 //!
 //! Reading order: this file (the life of the log), `appending`, `changes` (of whole partitions), `replicated` (of those with several
-//! copies), `log_starts`, `durable` (what a durable group sets off), `settle` (out of the log into segments), `reads` and `reading` (out of
-//! segments to readers), `removal` (what is void), `upkeep` (which segments are inspected), `compaction` (which are written anew), `aging`
-//! (by when).
+//! copies), `log_starts`, `durable` (what a durable group sets off), `settle` (out of the log into segments), `sharing` (log files that stay
+//! as segments), `reads` and `reading` (out of segments to readers), `removal` (what is void), `upkeep` (which segments are inspected),
+//! `compaction` (which are written anew), `aging` (by when).
 
 mod age_clock;
 mod aging;
@@ -15,6 +15,7 @@ mod changes;
 mod compaction;
 mod counters;
 mod durable;
+mod file_events;
 mod files;
 mod kept_room;
 mod limits;
@@ -30,6 +31,7 @@ mod removal;
 mod replicated;
 mod retention;
 pub mod settle;
+mod sharing;
 mod stages;
 mod token;
 mod uncommitted;
@@ -46,8 +48,7 @@ use ringmain_wal::names::log_file_name;
 use ringmain_wal::segment::IndexBuilder;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
-use crate::effect::{Effect, Effects, FileId, FileOperation, FileToken, StopReason};
-use crate::event::{FileError, FileOutcome};
+use crate::effect::{Effect, Effects, FileId, FileOperation, StopReason};
 use crate::partition::Partition;
 use crate::partition::tail::LogPlace;
 use crate::time::{Mono, Now};
@@ -59,6 +60,7 @@ pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Te
 pub use reads::{Found, Read, ReadCompletion, TimeWanted};
 pub use removal::RESERVE;
 pub use retention::HeldBack;
+pub use sharing::SharingConfig;
 pub use stages::StoreStages;
 pub use upkeep::UpkeepConfig;
 
@@ -72,6 +74,7 @@ use removal::Removal;
 use replicated::Advanced;
 use retention::Retention;
 use settle::{SettleConfig, Settling};
+use sharing::{Sharing, Sparse};
 use token::StoreToken;
 use uncommitted::Uncommitted;
 use under_way::UnderWay;
@@ -172,6 +175,8 @@ pub struct Store {
     slots: BTreeMap<PartitionId, Slot>,
     pending: Pending,
     settling: Settling,
+    sharing: Sharing,
+    sparse: Sparse,
     removal: Removal,
     kept_room: KeptRoom,
     retention: Retention,
@@ -211,6 +216,8 @@ pub struct Store {
 impl Store {
     /// A store over what recovery found; its log is a new one.
     pub fn new(config: StoreConfig, recovered: Vec<Partition>) -> Self {
+        let mut extents = recovered.iter().flat_map(|partition| partition.segments().extents());
+        let has_shared = extents.any(|extent| extent.shared.is_some());
         let mut store = Self {
             commit: GroupCommit::new(config.commit.clone()),
             preparation: Preparation::new(config.commit.file_bytes),
@@ -223,6 +230,8 @@ impl Store {
                 &config.settle,
                 LogPlace { generation: config.commit.generation, sequence: Sequence::ZERO },
             ),
+            sharing: Sharing::new(config.settle.sharing.clone()),
+            sparse: Sparse::new(config.settle.sharing.clone(), has_shared),
             removal: Removal::default(),
             kept_room: KeptRoom::default(),
             retention: Retention::new(config.upkeep.retention_every),
@@ -346,7 +355,11 @@ impl Store {
         let preparation = self.preparation.deadline().filter(|_| !self.spares_room());
         let log = [mark, preparation, self.under_way.deadline(), self.removal.deadline()];
         let beside = [self.settling.deadline(), self.retention.deadline(), self.upkeep.deadline()];
-        let beside = beside.into_iter().chain([self.compaction.deadline(), self.kept_room.deadline()]);
+        let beside = beside.into_iter().chain([
+            self.compaction.deadline(),
+            self.kept_room.deadline(),
+            self.sparse.deadline(),
+        ]);
         log.into_iter().chain(beside.filter(|_| !self.closing)).flatten().min()
     }
 
@@ -422,75 +435,6 @@ impl Store {
         self.pending.handle_time(now);
     }
 
-    /// One of its file operations ended.
-    pub fn handle_file<M>(
-        &mut self,
-        now: Now,
-        token: FileToken,
-        result: Result<FileOutcome, FileError>,
-        effects: &mut Effects<M>,
-    ) {
-        if self.failed {
-            return;
-        }
-        let token = StoreToken::decode(token);
-        self.spare_descriptor(token, &result, effects);
-        match (token, result) {
-            (StoreToken::Group(sequence), Ok(_)) => {
-                self.under_way.handle_written(sequence);
-                self.commit.handle_written(sequence);
-                self.handle_marks(now.mono, effects);
-            }
-            (StoreToken::SyncLog(_), Ok(_)) => {
-                self.under_way.sync = None;
-                self.commit.handle_synced();
-                self.handle_marks(now.mono, effects);
-            }
-            (StoreToken::SyncLog(file), Err(error)) => {
-                self.commit.handle_sync_failed();
-                self.stop(&format!("sync of {} failed: {error}", self.path(file)), effects);
-            }
-            (StoreToken::Group(sequence), Err(FileError::Full)) => {
-                self.under_way.put_off(sequence, now.mono);
-                self.give_room_up(now.mono);
-            }
-            (StoreToken::Group(sequence), Err(error)) => {
-                self.commit.handle_failed(sequence);
-                let file =
-                    self.writing.iter().find(|(writing, _)| *writing == sequence).map(|&(_, file)| file);
-                let path = self.path(file.unwrap_or_default());
-                self.stop(&format!("write of log group {sequence} to {path} failed: {error}"), effects);
-            }
-            (StoreToken::Prepare, result) => {
-                let path = self.preparation.path().to_owned();
-                match self.preparation.handle_step(now.mono, result, effects) {
-                    Ok(Some(file)) => {
-                        self.commit.file_ready(file.number, file.bytes);
-                        if file.number == 0 {
-                            self.config.commit.first_file_bytes = file.bytes;
-                        }
-                        self.ready = true;
-                    }
-                    Ok(None) if self.preparation.lacks_first_file(now.mono) => self.give_room_up(now.mono),
-                    Ok(None) => self.note_full_disk(),
-                    Err(error) => self.stop(&format!("preparing {path} failed: {error}"), effects),
-                }
-            }
-            (StoreToken::Settle(job), result) => {
-                if let Err(problem) = self.handle_settle_step(now, job, result, effects) {
-                    self.stop(&problem, effects);
-                }
-            }
-            (StoreToken::Read(step), result) => self.handle_read_step(step, result, effects),
-            (StoreToken::Remove, result) => self.handle_removal_step(now.mono, result, effects),
-            (StoreToken::KeptRoom, result) => self.handle_kept_room(now.mono, result, effects),
-            (StoreToken::Tidy, Ok(_)) => {}
-            (StoreToken::Tidy, Err(error)) => {
-                self.stop(&format!("closing a file failed: {error}"), effects);
-            }
-        }
-    }
-
     /// Lets gathered groups go and prepares files.
     pub fn finish_turn<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.failed {
@@ -508,10 +452,12 @@ impl Store {
         self.retain(now);
         self.settle(now, effects);
         self.keep_up(now, effects);
+        self.look_for_sparse(now.mono, effects);
         self.compact(now, effects);
         let is_busy = |id, base| {
             let is_inspected = self.upkeep.works_on(id, base);
-            self.settling.works_on(id, base) || is_inspected || self.compaction.works_on(id, base)
+            let is_settled = self.settling.works_on(id, base) || self.sharing.works_on(id, base);
+            is_settled || is_inspected || self.compaction.works_on(id, base)
         };
         self.removal.poll(now.mono, is_busy, effects);
         self.start_groups(now, effects);

@@ -20,6 +20,8 @@ pub(super) struct Pending {
     untimed: usize,
     /// What counts once written has been told of up to here.
     stored: Sequence,
+    /// Empty: the memory of a durable group's entries, for the next one.
+    spare: Vec<PendingEntry>,
 }
 
 /// One group that is being gathered, queued or written.
@@ -170,6 +172,12 @@ impl Pending {
             }
         }
         Some(group)
+    }
+
+    /// What a durable group has set off is done.
+    pub(super) fn give_back(&mut self, mut group: PendingGroup) {
+        group.entries.clear();
+        self.spare = group.entries;
     }
 
     /// Takes out what counts now that everything up to group `stored` is written: of each batch the partition's slot, its

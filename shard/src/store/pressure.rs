@@ -51,7 +51,14 @@ impl Store {
 
     /// Lets settling make room for a batch that found none.
     pub(super) fn hurry_for(&mut self, is_metadata: bool, bytes: usize) {
-        let lacks_log = self.lacks_log(is_metadata, self.commit.gathered_bytes() + bytes);
+        let gathered = self.commit.gathered_bytes() + bytes;
+        let lacks_log = self.lacks_log(is_metadata, gathered);
+        // Only the disk is behind: a window makes no room, and would copy what need not be.
+        let has_memory = bytes <= self.config.gathered_bytes_max
+            && self.tail_bytes + gathered <= self.config.tail_bytes_max;
+        if self.sharing.is_bulk() && has_memory && !lacks_log {
+            return;
+        }
         self.settling.note_refusal(lacks_log);
     }
 

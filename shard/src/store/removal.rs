@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::Sequence;
 use ringmain_wal::names::{
-    SegmentName, index_file_name, partition_directory, segment_file_name, stray_file_name,
+    SegmentName, index_file_name, partition_directory, segment_file_name, spare_file_name, stray_file_name,
 };
+use ringmain_wal::segment::shared::TRAILER_BYTES;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::effect::{Effect, Effects, FileOperation};
@@ -24,14 +26,16 @@ pub const RESERVE: &str = "reserve";
 pub(super) struct Removal {
     /// Until the group is durable in which the log says that it is void, oldest first.
     promised: VecDeque<(Sequence, Void)>,
-    /// To be done, in order.
-    steps: VecDeque<(Target, FileOperation)>,
+    /// To be done, in order. Those for a shared segment are spelt out when it is their turn: there may be tens of thousands.
+    steps: VecDeque<(Target, Option<FileOperation>)>,
     /// Steps left by what they remove, and one for each promise: with ten thousand partitions going, asking whether one of
     /// them is must not look at all.
     left: BTreeMap<Target, usize>,
     under_way: Option<(Target, FileOperation)>,
-    /// Has a spare file's name, but not durably yet.
-    becoming_spare: Option<String>,
+    /// Have the names of spare files, but not durably yet.
+    becoming_spare: Vec<String>,
+    /// Shared files that became spare ones so far.
+    reclaimed: u32,
     /// Log files that can be used again.
     spares: Vec<String>,
     /// No descriptor was left: no step begins before.
@@ -114,14 +118,14 @@ impl Removal {
                     Some(spare) => FileOperation::Rename { from: path, to: spare },
                     None => FileOperation::Remove { path },
                 };
-                self.push(Target::Log, operation);
+                self.push_for_log(operation);
                 // One after the other: replay knows logs whose beginning is gone, but none with a hole.
                 let path = LOG_DIRECTORY.to_owned();
-                self.push(Target::Log, FileOperation::SyncDirectory { path });
+                self.push_for_log(FileOperation::SyncDirectory { path });
             }
             Void::Spares(paths) => {
                 for path in paths {
-                    self.push(Target::Log, FileOperation::Remove { path });
+                    self.push_for_log(FileOperation::Remove { path });
                 }
             }
         }
@@ -130,14 +134,17 @@ impl Removal {
     /// Gives up the room that was kept, before all else.
     pub(super) fn release_reserve(&mut self) {
         if !self.is_releasing() {
-            *self.left.entry(Target::Log).or_insert(0) += 1;
-            self.steps.push_front((Target::Log, FileOperation::Remove { path: RESERVE.to_owned() }));
+            self.push_first(FileOperation::Remove { path: RESERVE.to_owned() });
         }
     }
 
     /// Whether that is still to be done.
     pub(super) fn is_releasing(&self) -> bool {
-        self.is_releasing_now() || self.steps.front().is_some_and(|(_, operation)| gives_room_up(operation))
+        self.is_releasing_now() || self.next().is_some_and(gives_room_up)
+    }
+
+    fn next(&self) -> Option<&FileOperation> {
+        self.steps.front()?.1.as_ref()
     }
 
     /// Whether it is the step under way.
@@ -173,7 +180,7 @@ impl Removal {
         if self.under_way.is_some() || self.retry_at.is_some() {
             return;
         }
-        let is_free = |(target, _): &(Target, FileOperation)| match *target {
+        let is_free = |(target, _): &(Target, Option<FileOperation>)| match *target {
             Target::Log => true,
             Target::Segment(id, segment) => !is_busy(id, Some(segment.base)),
             // Its segments went before: they wait only for who keeps the partition busy as well.
@@ -182,9 +189,21 @@ impl Removal {
         if let Some(place) = self.steps.iter().position(is_free)
             && let Some((target, operation)) = self.steps.remove(place)
         {
+            let operation = operation.unwrap_or_else(|| self.spell_out(place, target));
             self.under_way = Some((target, operation.clone()));
             effects.push(Effect::File { token: StoreToken::Remove.encode(), operation });
         }
+    }
+
+    /// The first step for a shared segment; the others take its `place`.
+    fn spell_out(&mut self, place: usize, target: Target) -> FileOperation {
+        let Target::Segment(id, name) = target else { unreachable!("all other steps are spelt out") };
+        let path = segment_file_name(id, name);
+        for operation in [FileOperation::Remove { path: path.clone() }, FileOperation::Status { path }] {
+            *self.left.entry(target).or_insert(0) += 1;
+            self.steps.insert(place, (target, Some(operation)));
+        }
+        FileOperation::Remove { path: index_file_name(id, name) }
     }
 
     /// What is being done to which file, for messages.
@@ -219,10 +238,10 @@ impl Removal {
             FileOperation::Rename { from, .. } => FileOperation::Remove { path: from },
             other => other,
         };
-        self.steps.push_front((target, operation));
-        if let Some(path) = self.becoming_spare.take() {
+        self.steps.push_front((target, Some(operation)));
+        while let Some(path) = self.becoming_spare.pop() {
             // After a sync that failed, the next one may succeed without having done anything.
-            self.push(Target::Log, FileOperation::Remove { path });
+            self.push_for_log(FileOperation::Remove { path });
         }
         self.retry_at = Some(now + RETRY_AFTER);
     }
@@ -231,9 +250,9 @@ impl Removal {
     pub(super) fn handle_step(&mut self) -> Target {
         let (target, operation) = self.under_way.take().expect("a step was under way");
         match operation {
-            FileOperation::Rename { to, .. } => self.becoming_spare = Some(to),
+            FileOperation::Rename { to, .. } => self.becoming_spare.push(to),
             // A file that has its former name after a crash must be as it was: only now may it be written to.
-            FileOperation::SyncDirectory { .. } => self.spares.extend(self.becoming_spare.take()),
+            FileOperation::SyncDirectory { .. } => self.spares.append(&mut self.becoming_spare),
             _ => {}
         }
         self.release(target);
@@ -242,9 +261,9 @@ impl Removal {
 
     /// Whether a log file that can be used again is about to be there, as the next thing that is done.
     fn is_making_spare(&self) -> bool {
-        let mut next = self.under_way.iter().chain(self.steps.front());
-        let is_renamed = next.any(|(_, operation)| matches!(operation, FileOperation::Rename { .. }));
-        self.retry_at.is_none() && (self.becoming_spare.is_some() || is_renamed)
+        let mut next = self.under_way.iter().map(|(_, operation)| operation).chain(self.next());
+        let is_renamed = next.any(|operation| matches!(operation, FileOperation::Rename { .. }));
+        self.retry_at.is_none() && (!self.becoming_spare.is_empty() || is_renamed)
     }
 
     /// The next log file that can be used again.
@@ -263,14 +282,37 @@ impl Removal {
     fn push_segments(&mut self, id: PartitionId, names: &[SegmentName]) {
         for &name in names {
             let target = Target::Segment(id, name);
+            if name.is_shared {
+                *self.left.entry(target).or_insert(0) += 1;
+                self.steps.push_back((target, None));
+                continue;
+            }
             self.push(target, FileOperation::Remove { path: index_file_name(id, name) });
             self.push(target, FileOperation::Remove { path: segment_file_name(id, name) });
         }
     }
 
+    /// A step for the log, before all others.
+    fn push_first(&mut self, operation: FileOperation) {
+        *self.left.entry(Target::Log).or_insert(0) += 1;
+        // Only the room that was kept is given up earlier.
+        let place = usize::from(self.next().is_some_and(gives_room_up));
+        self.steps.insert(place, (Target::Log, Some(operation)));
+    }
+
+    /// One behind all others for the log. It does not wait for shared segments.
+    fn push_for_log(&mut self, operation: FileOperation) {
+        *self.left.entry(Target::Log).or_insert(0) += 1;
+        let shared =
+            self.steps.iter().position(|(_, operation)| operation.is_none()).unwrap_or(self.steps.len());
+        let behind =
+            self.steps.iter().rposition(|(target, _)| *target == Target::Log).map_or(0, |last| last + 1);
+        self.steps.insert(shared.max(behind), (Target::Log, Some(operation)));
+    }
+
     fn push(&mut self, target: Target, operation: FileOperation) {
         *self.left.entry(target).or_insert(0) += 1;
-        self.steps.push_back((target, operation));
+        self.steps.push_back((target, Some(operation)));
     }
 }
 
@@ -288,6 +330,9 @@ impl Store {
         result: Result<FileOutcome, FileError>,
         effects: &mut Effects<M>,
     ) {
+        if self.reclaim(now, &result) {
+            return;
+        }
         match result {
             // Some filesystems need room to remove something.
             Err(error) if error.is_shortage() => {
@@ -329,15 +374,53 @@ impl Store {
         }
     }
 
-    /// Keeps a former log file to make the next one of, as long as all of them fit the log's size.
+    /// A shared file whose last name is about to go becomes a spare one: it need not be made and written first. False where the step that
+    /// has ended is none of that. Nothing is lost if one fails.
+    fn reclaim(&mut self, now: Mono, result: &Result<FileOutcome, FileError>) -> bool {
+        let GroupCommitConfig { generation, log, file_bytes, .. } = self.config.commit;
+        match self.removal.under_way.as_ref().map(|(_, operation)| operation.clone()) {
+            Some(FileOperation::Status { path }) => {
+                self.sparse.want();
+                let is_last =
+                    *result == Ok(FileOutcome::Status { links: 1, bytes: file_bytes + TRAILER_BYTES as u64 });
+                // Files that stay are also the proof that the filesystem counts names.
+                let is_wanted = self.sharing.stayed_lately(now) > 0 && self.has_room_for_spare(now);
+                if is_last && is_wanted && !self.is_disk_full() {
+                    // Log files count from the other end.
+                    let to = spare_file_name(generation, log, u32::MAX - self.removal.reclaimed);
+                    self.removal.reclaimed += 1;
+                    self.removal.push_first(FileOperation::Link { from: path, to });
+                }
+            }
+            Some(FileOperation::Link { to, .. }) => {
+                if result.is_ok() {
+                    // With that, the name that it had in a log is gone for good, too.
+                    self.removal.push_first(FileOperation::SyncDirectory { path: LOG_DIRECTORY.to_owned() });
+                    self.removal.becoming_spare.push(to);
+                    self.counters.shared_files_reused += 1;
+                }
+            }
+            _ => return false,
+        }
+        self.removal.handle_step();
+        true
+    }
+
+    /// Keeps a former log file to make the next one of, as long as there is room for it.
     fn keep_spare(&mut self, now: Mono, path: String) {
-        let spares_bytes = (self.preparation.spares() as u64 + 1) * self.config.commit.file_bytes;
-        let fits = self.commit.live_bytes() + spares_bytes <= self.config.commit.log_bytes_max;
-        if fits && !self.closing {
+        if self.has_room_for_spare(now) {
             self.preparation.add_spare(now, path);
         } else {
             self.removal.remove(Void::Spares(VecDeque::from([path])));
         }
+    }
+
+    /// Whether all of them fit the log's size with one more. Where log files stay as segments, retention gives back at a time as many as
+    /// the log needs until it does so again.
+    fn has_room_for_spare(&self, now: Mono) -> bool {
+        let spares = (self.preparation.spares() + 1).saturating_sub(self.sharing.stayed_lately(now));
+        let bytes = self.commit.live_bytes() + spares as u64 * self.config.commit.file_bytes;
+        bytes <= self.config.commit.log_bytes_max && !self.closing
     }
 
     /// Whether the next log file can be made of a former one in a moment. A new one would be written first, and that one removed:

@@ -208,7 +208,7 @@ mod tests {
             let header = BatchHeader { max_timestamp: in_log, ..header(1, 0, number * 2, 2) };
             let sequence = Sequence(u64::from(number.unsigned_abs()) + 1);
             partition.appended(&header, LogPlace { generation: Generation(1), sequence });
-            partition.frozen(batch(1, 0, number * 2, 2), 4096, TimestampMs(ARRIVED));
+            partition.frozen(batch(1, 0, number * 2, 2), None, 4096, TimestampMs(ARRIVED));
         }
         partition.advance(Offset(6));
         for (base, max_timestamp) in [0, 2].into_iter().zip(segments) {
@@ -220,6 +220,7 @@ mod tests {
                 created: TimestampMs(500),
                 max_timestamp: TimestampMs(max_timestamp),
                 revision: 0,
+                shared: None,
             });
         }
         partition

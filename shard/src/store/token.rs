@@ -23,6 +23,12 @@ pub(super) enum StoreToken {
     Remove,
     /// Looking whether room is kept again.
     KeptRoom,
+    /// A step in writing the table of a log file that stays.
+    Listing,
+    /// A step in making the names in this place.
+    Linking(u64),
+    /// Counting the names of a shared file of which little may be needed.
+    Sparse,
 }
 
 const KIND_SHIFT: u32 = 60;
@@ -38,6 +44,9 @@ impl StoreToken {
             Self::Remove => (5, 0),
             Self::SyncLog(file) => (6, u64::from(file)),
             Self::KeptRoom => (7, 0),
+            Self::Listing => (8, 0),
+            Self::Linking(place) => (9, place),
+            Self::Sparse => (10, 0),
         };
         assert!(value < 1 << KIND_SHIFT, "{value} does not fit a token");
         FileToken(kind << KIND_SHIFT | value)
@@ -54,6 +63,9 @@ impl StoreToken {
             5 => Self::Remove,
             6 => Self::SyncLog(u32::try_from(value).expect("log files have small numbers")),
             7 => Self::KeptRoom,
+            8 => Self::Listing,
+            9 => Self::Linking(value),
+            10 => Self::Sparse,
             kind => unreachable!("the store never made a token of kind {kind}"),
         }
     }

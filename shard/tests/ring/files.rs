@@ -404,3 +404,29 @@ fn a_loop_that_stops_waits_for_its_writes() {
     let expected: Vec<u8> = (0..16).flat_map(|number| [number + 1; 16 * BLOCK]).collect();
     assert!(written == expected, "{} bytes are written", written.len());
 }
+
+#[test]
+fn a_file_gets_room_and_further_names_which_are_counted() {
+    let link = |to: &str| FileOperation::Link { from: "log".to_owned(), to: to.to_owned() };
+    let status = || FileOperation::Status { path: "other/name".to_owned() };
+    let steps = [
+        create_directory("other"),
+        open("log", OpenMode::Create),
+        write(0, 1, 7),
+        FileOperation::Allocate { file: FILE, bytes: 3 * BLOCK as u64 },
+        read(0, 4),
+        FileOperation::Close { file: FILE },
+        status(),
+        link("other/name"),
+        link("other/name"),
+        status(),
+        remove("log"),
+        status(),
+    ];
+    let told = outcomes(directory(), steps.map(|step| vec![step]).to_vec(), true);
+    let named = |links| Ok(FileOutcome::Status { links, bytes: 3 * BLOCK as u64 });
+    assert_eq!(told[4], Ok(FileOutcome::Read([vec![7; BLOCK], vec![0; 2 * BLOCK]].concat().into())));
+    let (missing, taken, done) =
+        (Err(FileError::Failed(2)), Err(FileError::Failed(17)), Ok(FileOutcome::Done));
+    assert_eq!(told[6..], [missing, done.clone(), taken, named(2), done, named(1)]);
+}

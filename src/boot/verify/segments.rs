@@ -2,8 +2,9 @@
 
 use ringmain_shard::partition::Partition;
 use ringmain_wal::names::{index_file_name, segment_file_name};
+use ringmain_wal::segment::shared::{Part, TABLE_BYTES, Table};
 use ringmain_wal::segment::{INDEX_FILE_BYTES_MAX, Index, Scan, ScanEnd, SegmentDamage};
-use ringmain_wal::state::SegmentExtent;
+use ringmain_wal::state::{SegmentExtent, SharedFile};
 use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 
@@ -63,12 +64,17 @@ impl SegmentReader {
     fn read(
         &mut self,
         directory: &mut dyn ReadDirectory,
-        path: &str,
+        (path, part): (&str, Option<&Part>),
         position: u64,
         wanted: usize,
     ) -> Result<&[u8], DirectoryError> {
         self.piece.resize(wanted, 0);
-        let read = directory.read(path, position, &mut self.piece)?;
+        let read = match part {
+            Some(part) => {
+                part.read(position, &mut self.piece, |at, buffer| directory.read(path, at, buffer))?
+            }
+            None => directory.read(path, position, &mut self.piece)?,
+        };
         Ok(&self.piece[..read])
     }
 }
@@ -119,13 +125,20 @@ impl Verifier<'_> {
             }
             Err(error) => return self.tell_unreadable(&path, &error),
         }
+        let part = match extent.shared {
+            Some(file) => match self.check_tables(&Segment { partition, extent, path: &path }, file)? {
+                None => return Ok(()),
+                part => part,
+            },
+            None => None,
+        };
         let mut place =
             Place { position: 0, expected: Some(extent.base), needed_bytes: HEADER_BYTES, crc: Some(0) };
         let segment = Segment { partition, extent, path: &path };
         loop {
             let left = usize::try_from(extent.bytes.saturating_sub(place.position)).unwrap_or(usize::MAX);
             let wanted = place.needed_bytes.max(PIECE_BYTES).min(left);
-            let bytes = match reader.read(self.directory, &path, place.position, wanted) {
+            let bytes = match reader.read(self.directory, (&path, part.as_ref()), place.position, wanted) {
                 Ok(bytes) => bytes,
                 Err(error) => return self.tell_unreadable(&path, &error),
             };
@@ -136,6 +149,34 @@ impl Verifier<'_> {
                 Progress::Over => return Ok(()),
             }
         }
+    }
+
+    /// Where the batches of a segment lie in the file that it shares, if either table there says so.
+    fn check_tables(&mut self, segment: &Segment<'_>, file: SharedFile) -> Result<Option<Part>, Stopped> {
+        let Segment { partition, extent, path } = segment;
+        let (mut found, mut damaged) = (None, Vec::new());
+        for position in [0, TABLE_BYTES as u64].map(|behind| u64::from(file.bytes) + behind) {
+            let mut bytes = vec![0; TABLE_BYTES];
+            match self.directory.read(path, position, &mut bytes) {
+                Ok(read) => match Table::decode(&bytes[..read])
+                    .and_then(|it| it.into_part(partition.id(), extent.base))
+                {
+                    Some(part) => found = Some(part),
+                    None => damaged.push(position),
+                },
+                Err(error) => self.tell_unreadable(path, &error)?,
+            }
+        }
+        for position in damaged {
+            let outcome =
+                if found.is_some() { "the other copy is used" } else { "nothing in it can be served" };
+            let meaning =
+                format!("a copy of the table that says where its batches lie is damaged: {outcome}");
+            self.tell(
+                Finding::new(FindingKind::SegmentDamaged, *path, meaning).at(position).of(partition.id()),
+            )?;
+        }
+        Ok(found)
     }
 
     /// What the index file says of a segment of so many bytes, all of them proved, with that CRC-32C.

@@ -199,6 +199,7 @@ fn sample_of(shards: u16) -> Memory {
         created: TimestampMs(0),
         max_timestamp: TimestampMs(2),
         revision: 0,
+        shared: None,
     };
     let state = PartitionState {
         settled_end: Offset(5),
@@ -548,6 +549,7 @@ fn records_between_segments_are_missed() {
         created: TimestampMs(0),
         max_timestamp: TimestampMs(0),
         revision: 0,
+        shared: None,
     };
     let mut partition = Partition::new(partition(0), EPOCH);
     partition.settled_by_replay(extent(2, 4));

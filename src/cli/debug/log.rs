@@ -100,6 +100,7 @@ fn print(
     report: &mut Report<impl Write>,
 ) -> Result<Option<Damage>, Failure> {
     let mut end = EndLine::default();
+    let was_shared = pieces.table()?.is_some();
     let mut damage = None;
     // The first file begins with the first group; what a later one goes on from stands in the file before it.
     let mut previous = (file.number == 0).then_some((Sequence::ZERO, 0));
@@ -111,7 +112,9 @@ fn print(
         }
         let decoded = GroupHeader::decode(bytes, file.salt);
         let left_bytes = pieces.file_bytes().saturating_sub(position);
-        let is_void = is_void(&decoded, file);
+        // A file that partitions have shared comes back to any log.
+        let is_foreign = |header: &GroupHeader| !header.is_of(file.generation, file.log, file.number);
+        let is_void = is_void(&decoded, file) || was_shared && decoded.as_ref().is_ok_and(is_foreign);
         let header = match check(decoded, file, previous, left_bytes) {
             Ok(header) => header,
             Err(reason) => {

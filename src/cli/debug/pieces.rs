@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use ringmain_wal::segment::shared::{Part, TRAILER_BYTES, Table};
+
 use crate::cli::failure::Failure;
 
 /// The most bytes that are asked for at once: a whole log file, so that no intact group or batch is larger.
@@ -21,6 +23,8 @@ pub(super) struct Pieces {
     /// Where `bytes` start in the file.
     position: u64,
     bytes: Vec<u8>,
+    /// All that is seen of a file that partitions share.
+    part: Option<Part>,
 }
 
 impl Pieces {
@@ -37,7 +41,22 @@ impl Pieces {
             return Err(failure.hint("name one file of the data directory"));
         }
         let file = File::open(path).map_err(|error| cannot_open(&name, &error))?;
-        Ok(Self { file, name, file_bytes: metadata.len(), position: 0, bytes: Vec::new() })
+        Ok(Self { file, name, file_bytes: metadata.len(), position: 0, bytes: Vec::new(), part: None })
+    }
+
+    /// The table at its end, if partitions share it, or did.
+    ///
+    /// # Errors
+    /// When that cannot be read.
+    pub(super) fn table(&mut self) -> Result<Option<Table>, Failure> {
+        let position = self.file_bytes.saturating_sub(TRAILER_BYTES as u64);
+        Ok(Table::at_end(self.at(position, TRAILER_BYTES)?))
+    }
+
+    /// From now on it is as if the file had these batches, and nothing else.
+    pub(super) fn narrow_to(&mut self, part: Part) {
+        self.bytes.clear();
+        (self.file_bytes, self.part) = (part.bytes(), Some(part));
     }
 
     /// As the file was named.
@@ -91,7 +110,12 @@ impl Pieces {
         let mut filled = 0;
         while filled < wanted {
             let place = position + filled as u64;
-            match self.file.read_at(&mut self.bytes[filled..], place) {
+            let (file, rest) = (&self.file, &mut self.bytes[filled..]);
+            let read = match &self.part {
+                Some(part) => part.read(place, rest, |at, buffer| file.read_at(buffer, at)),
+                None => file.read_at(rest, place),
+            };
+            match read {
                 Ok(0) => {
                     // Whoever writes it has cut it meanwhile.
                     self.file_bytes = place;

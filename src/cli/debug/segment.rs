@@ -2,12 +2,15 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::{self, Path, PathBuf};
 
 use clap::Args;
 use ringmain_wal::block::BLOCK_BYTES;
-use ringmain_wal::names::{SegmentPart, parse_log_file_name, parse_segment_name};
+use ringmain_wal::names::{
+    SegmentName, SegmentPart, parse_log_file_name, parse_partition_directory, parse_segment_name,
+};
+use ringmain_wal::segment::shared::{Part, Table};
 use ringmain_wal::segment::{Scan, ScanEnd, SegmentDamage};
 use ringmain_wire::batch::{BatchError, BatchHeader, Codec, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
@@ -26,7 +29,7 @@ const DAMAGED: &str = "its end may be an unfinished write, which does not count;
     after_help = "Example:\n  ringmain debug segment ringmain-data/partitions/ID-0/00000000000000000000.log"
 )]
 pub(in crate::cli) struct SegmentArguments {
-    /// The segment: <data-dir>/partitions/<topic id>-<partition>/<base offset>.log.
+    /// The segment: <data-dir>/partitions/<topic id>-<partition>/<base offset>.log, or .shared.
     file: PathBuf,
     /// Also write the batches to a new file in this directory, as Kafka's own tools read them: without the padding behind them.
     #[arg(long, value_name = "DIR")]
@@ -37,34 +40,78 @@ pub(in crate::cli) struct SegmentArguments {
 pub(super) fn run(arguments: &SegmentArguments, format: Format) -> Result<(), Failure> {
     let path = &arguments.file;
     let mut pieces = Pieces::open(path)?;
-    let base = base_offset(path)?;
-    let index_exists = path.with_extension("index").exists();
+    let SegmentName { base, is_shared, .. } = name_of(path)?;
+    if is_shared {
+        let part = part_of(path, base, pieces.table()?)?;
+        pieces.narrow_to(part);
+    }
+    let index = if is_shared {
+        path.with_file_name(format!("{:020}.shared.index", base.get()))
+    } else {
+        path.with_extension("index")
+    };
+    let index_exists = index.exists();
     print_to_stdout(&mut pieces, format, DAMAGED, |pieces, report| {
         let (damage, batches_bytes) = print(pieces, base, index_exists, report)?;
         if let Some(directory) = &arguments.export {
             // Kafka knows no revisions.
-            export(path, batches_bytes, &directory.join(format!("{:020}.log", base.get())))?;
+            export(pieces, batches_bytes, &directory.join(format!("{:020}.log", base.get())))?;
         }
         Ok(damage)
     })
 }
 
 /// Copies the beginning of a segment to a file that is not there yet.
-fn export(segment: &Path, bytes: u64, to: &Path) -> Result<(), Failure> {
-    let copy = || {
-        let mut file = File::options().write(true).create_new(true).open(to)?;
-        io::copy(&mut File::open(segment)?.take(bytes), &mut file)
-    };
-    copy()
-        .map(drop)
-        .map_err(|error| Failure::failed("export", format!("cannot write {}: {error}", to.display())))
+fn export(segment: &mut Pieces, bytes: u64, to: &Path) -> Result<(), Failure> {
+    let failed =
+        |error: io::Error| Failure::failed("export", format!("cannot write {}: {error}", to.display()));
+    let mut file = File::options().write(true).create_new(true).open(to).map_err(failed)?;
+    let mut position = 0;
+    while position < bytes {
+        let piece = segment.at(position, 1)?;
+        let piece = &piece[..piece.len().min(usize::try_from(bytes - position).unwrap_or(usize::MAX))];
+        if piece.is_empty() {
+            return Err(failed(io::ErrorKind::UnexpectedEof.into()));
+        }
+        file.write_all(piece).map_err(failed)?;
+        position += piece.len() as u64;
+    }
+    Ok(())
 }
 
-/// The offset at which the segment begins, as its name says.
-fn base_offset(path: &Path) -> Result<Offset, Failure> {
+/// Which batches of a shared file are those of the segment: its directory says whose they are.
+fn part_of(path: &Path, base: Offset, table: Option<Table>) -> Result<Part, Failure> {
+    let Some(table) = table else {
+        let message =
+            format!("{}: the table at its end, which says where its batches lie, is damaged", path.display());
+        return Err(
+            Failure::failed("damaged", message).hint("in a cluster, the other copies have these records")
+        );
+    };
+    let whole = path::absolute(path).unwrap_or_default();
+    let directory = whole.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+    let partition = parse_partition_directory(&directory);
+    let is_its =
+        |part: &Part| part.base == base && partition.is_none_or(|partition| partition == part.partition);
+    let mut parts = table.parts.into_iter().filter(is_its);
+    match (parts.next(), parts.next()) {
+        (Some(part), None) => Ok(part),
+        _ => {
+            let message = format!(
+                "{} has batches of several partitions, and its path does not say whose",
+                path.display()
+            );
+            Err(Failure::failed("not_a_segment", message)
+                .hint("keep the names of the file and of its directory"))
+        }
+    }
+}
+
+/// Which segment it is, as its name says.
+fn name_of(path: &Path) -> Result<SegmentName, Failure> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let hint = match parse_segment_name(&name) {
-        Some((segment, SegmentPart::Data | SegmentPart::Stray)) => return Ok(segment.base),
+        Some((segment, SegmentPart::Data | SegmentPart::Stray)) => return Ok(segment),
         Some((_, SegmentPart::Index)) => "it is the index of one: name the .log file beside it".to_owned(),
         None if parse_log_file_name(&format!("logs/{name}")).is_some() => {
             format!("print a log file with: ringmain debug log {}", path.display())
@@ -340,7 +387,7 @@ mod tests {
         let path = directory.path().join("00000000000000000010.log");
         fs::write(&path, bytes).unwrap();
         let mut out = Vec::new();
-        let base = base_offset(&path).unwrap();
+        let base = name_of(&path).unwrap().base;
         let mut pieces = Pieces::open(&path).unwrap();
         let (damage, _) = print(&mut pieces, base, true, &mut Report::new(&mut out, format)).unwrap();
         let lines = String::from_utf8(out).unwrap().lines().map(str::to_owned).collect();
@@ -450,13 +497,13 @@ mod tests {
 
     #[test]
     fn names_that_are_no_segment_are_refused_with_what_they_are() {
-        assert_eq!(base_offset(Path::new("a/00000000000000004711.log")), Ok(Offset(4711)));
+        assert_eq!(name_of(Path::new("a/00000000000000004711.log")), Ok(Offset(4711).into()));
         for (name, hint) in [
             ("a/00000000000000004711.index", "the .log file beside it"),
             ("a/0000000007-0003-000012.log", "ringmain debug log a/0000000007-0003-000012.log"),
             ("superblock", "00000000000000004711.log"),
         ] {
-            let told = format!("{:?}", base_offset(Path::new(name)).unwrap_err());
+            let told = format!("{:?}", name_of(Path::new(name)).unwrap_err());
             assert!(told.contains("not_a_segment") && told.contains(hint), "{told}");
         }
     }

@@ -115,6 +115,21 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     ("log_group_bytes_total", "log_group_bytes_total", "Bytes of these groups."),
     ("log_syncs_total", "log_syncs_total", "Syncs of the log beside those that are part of a write."),
     ("settled_bytes_total", "settled_bytes_total", "Bytes moved from the log into segments."),
+    (
+        "shared_bytes_total",
+        "shared_bytes_total",
+        "Of the settled bytes, those that were not written again: their log file has stayed.",
+    ),
+    (
+        "shared_files_reused_total",
+        "shared_files_reused_total",
+        "Files of such segments that became log files again.",
+    ),
+    (
+        "log_files_allocated_total",
+        "log_files_allocated_total",
+        "Log files that were not filled with zeroes first.",
+    ),
     ("batches_carried_total", "batches_carried_total", "Batches written into the log again."),
     ("log_files_recycled_total", "log_files_recycled_total", "Log files used again."),
     ("segment_reads_total", "segment_reads_total", "Reads of segments for fetches."),

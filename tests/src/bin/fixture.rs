@@ -24,6 +24,9 @@ struct Arguments {
     /// With --make: make one with transactions.
     #[arg(long, requires = "make", conflicts_with = "cluster_of")]
     transactions: bool,
+    /// With --make: make one in which partitions share a former log file.
+    #[arg(long, requires = "make", conflicts_with_all = ["cluster_of", "transactions"])]
+    shared: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -44,6 +47,7 @@ fn main() -> ExitCode {
         (None, Some(folder)) => match arguments.cluster_of {
             Some(program) => fixture::make_cluster(&folder, &program),
             None if arguments.transactions => fixture::make_with_transactions(&folder),
+            None if arguments.shared => fixture::make_with_shared_files(&folder),
             None => fixture::make(&folder),
         }
         .map(|()| format!("made {}", folder.display())),

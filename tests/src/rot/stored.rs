@@ -3,6 +3,7 @@
 use ringmain::boot::directory::ReadDirectory;
 use ringmain_shard::partition::Partition;
 use ringmain_wal::names::segment_file_name;
+use ringmain_wal::segment::shared::{TRAILER_BYTES, Table};
 use ringmain_wire::batch::{BatchError, BatchHeader, RecordReader, check};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
@@ -58,7 +59,20 @@ impl Stored {
         for extent in partition.segments().extents() {
             let path = segment_file_name(partition.id(), extent.name());
             let mut bytes = vec![0; usize::try_from(extent.bytes).unwrap_or(usize::MAX)];
-            let read = directory.read(&path, 0, &mut bytes);
+            let read = match extent.shared {
+                Some(file) => {
+                    let mut trailer = vec![0; TRAILER_BYTES];
+                    let table = directory
+                        .read(&path, file.bytes.into(), &mut trailer)
+                        .ok()
+                        .and(Table::at_end(&trailer));
+                    let part = table.and_then(|table| table.into_part(partition.id(), extent.base));
+                    part.map_or(Ok(0), |part| {
+                        part.read(0, &mut bytes, |at, into| directory.read(&path, at, into))
+                    })
+                }
+                None => directory.read(&path, 0, &mut bytes),
+            };
             bytes.truncate(read.unwrap_or(0));
             stored.read_segment(partition, &bytes, (extent.base, extent.end))?;
         }

@@ -1,9 +1,11 @@
 //! Old data read while new data arrives: how fast segments are read through the broker, beside the files themselves, and what
 //! that does to a client that produces meanwhile.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -93,12 +95,15 @@ fn read_files(partitions: &Path) -> Result<f64, SiegeError> {
     let mut memory = vec![0; READ_BYTES as usize + BLOCK_BYTES];
     let skip = memory.as_ptr().align_offset(BLOCK_BYTES);
     let buffer = &mut memory[skip..skip + READ_BYTES as usize];
-    let mut bytes = 0;
+    let (mut bytes, mut seen) = (0, BTreeSet::new());
     let started = Stopwatch::start();
     for directory in fs::read_dir(partitions).map_err(failed())? {
         for entry in fs::read_dir(directory.map_err(failed())?.path()).map_err(failed())? {
             let path = entry.map_err(failed())?.path();
-            if path.extension().is_some_and(|extension| extension == "log") {
+            // Partitions may share a file.
+            let is_segment =
+                path.extension().is_some_and(|extension| extension == "log" || extension == "shared");
+            if is_segment && seen.insert(fs::metadata(&path).map_err(failed())?.ino()) {
                 bytes += read_file(&path, buffer).map_err(failed())?;
             }
         }

@@ -60,6 +60,12 @@ counters! {
     truncations_in_segments = "truncation looked for in a segment",
     /// Bytes put into segments.
     settled_bytes = "bytes settled",
+    /// Of these, those whose log file has stayed.
+    shared_bytes = "bytes settled where they stood",
+    /// Such files that became log files again.
+    shared_files_reused = "shared file used again",
+    /// Log files without zeroes.
+    log_files_allocated = "log file allocated",
     /// Batches put into the log again.
     carried = "batch carried",
     /// Log files given back.

@@ -33,6 +33,9 @@ enum Work {
     Close,
     Remove { path: String },
     Rename { from: String, to: String },
+    Link { from: String, to: String },
+    Status { path: String },
+    Allocate { inode: Inode, bytes: u64 },
     CreateDirectory { path: String },
     RemoveDirectory { path: String },
 }
@@ -87,6 +90,11 @@ impl World {
             }
             FileOperation::Remove { path } => Work::Remove { path },
             FileOperation::Rename { from, to } => Work::Rename { from, to },
+            FileOperation::Link { from, to } => Work::Link { from, to },
+            FileOperation::Status { path } => Work::Status { path },
+            FileOperation::Allocate { file, bytes } => {
+                Work::Allocate { inode: self.inode(shard, file)?, bytes }
+            }
             FileOperation::CreateDirectory { path } => Work::CreateDirectory { path },
             FileOperation::RemoveDirectory { path } => Work::RemoveDirectory { path },
         };
@@ -129,8 +137,9 @@ impl World {
                 finished.map_err(broken)?.map(|()| FileOutcome::Done)
             }
             Work::Read(read) if is_active && self.random.disk.chance(self.disk.read_errors) => {
-                let path = self.disk.name_of_read(&read).to_owned();
-                self.note_read_failed(&path);
+                for path in self.disk.names_of_read(&read) {
+                    self.note_read_failed(&path);
+                }
                 failed
             }
             Work::Read(read) => {
@@ -160,6 +169,9 @@ impl World {
                 self.met.log_files_reused += u64::from(parse_log_file_name(&to).is_some());
                 self.disk.rename(&from, &to).map(|()| FileOutcome::Done)
             }
+            Work::Link { from, to } => self.disk.link_anew(&from, &to).map(|()| FileOutcome::Done),
+            Work::Status { path } => self.disk.status(&path),
+            Work::Allocate { inode, bytes } => self.disk.allocate(inode, bytes).map(|()| FileOutcome::Done),
             Work::CreateDirectory { path } => self.disk.create_directory(&path).map(|()| FileOutcome::Done),
             Work::RemoveDirectory { path } => self.disk.remove_directory(&path).map(|()| FileOutcome::Done),
         };
@@ -206,11 +218,14 @@ fn file_of(operation: &FileOperation) -> Option<FileId> {
         FileOperation::Open { file, .. }
         | FileOperation::Write { file, .. }
         | FileOperation::Read { file, .. }
+        | FileOperation::Allocate { file, .. }
         | FileOperation::Sync { file } => Some(*file),
         FileOperation::Close { .. }
         | FileOperation::SyncDirectory { .. }
         | FileOperation::Remove { .. }
         | FileOperation::Rename { .. }
+        | FileOperation::Link { .. }
+        | FileOperation::Status { .. }
         | FileOperation::CreateDirectory { .. }
         | FileOperation::RemoveDirectory { .. } => None,
     }

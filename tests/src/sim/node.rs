@@ -436,6 +436,9 @@ impl World {
             self.met.fetches_held_back += shard.host.fetches_held_back();
             self.met.produces_held_back += shard.host.produces_held_back();
             self.met.settled_bytes += counters.settled_bytes;
+            self.met.shared_bytes += counters.shared_bytes;
+            self.met.shared_files_reused += counters.shared_files_reused;
+            self.met.log_files_allocated += counters.log_files_allocated;
             self.met.carried += counters.carried;
             self.met.log_files_recycled += counters.log_files_recycled;
             self.met.segment_reads += counters.segment_reads;

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use ringmain::host::LENT_BYTES_MAX_DEFAULT;
+use ringmain_shard::store::SharingConfig;
 use ringmain_shard::store::UpkeepConfig;
 use ringmain_shard::store::settle::SettleConfig;
 
@@ -174,5 +175,18 @@ pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> Settl
         jobs_max: random.between(1, 3) as usize,
         bytes_per_second: 64 << 20,
         bytes_per_byte: 2,
+        sharing: None,
     }
+}
+
+/// Simulated groups are mostly padding: a file stays for a small part of it.
+pub(super) fn draw_sharing(seed: u64) -> Option<SharingConfig> {
+    let random = &mut Random::new(seed, 0x54a2_ed00_0001);
+    random.chance(500).then(|| SharingConfig {
+        batch_bytes_min: *random.pick(&[1, 1, 150]),
+        part_bytes_min: *random.pick(&[1, 1, 1_000]),
+        percent_min: *random.pick(&[0, 1, 1, 3, 10]),
+        states_bytes_max: 64 << 10,
+        look_every: Duration::from_millis(*random.pick(&[3, 40, 300_000])),
+    })
 }

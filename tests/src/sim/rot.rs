@@ -24,6 +24,7 @@ use super::checker::Violation;
 use super::client::{READER, Reading};
 use super::disk::Disk;
 use super::queue::SimEvent;
+use super::stored::Segment;
 use super::world::{Phase, Step, World};
 
 /// What has rotted so far.
@@ -124,16 +125,19 @@ impl World {
             let is_index = part == SegmentPart::Index;
             let path = if is_index { index_file_name } else { segment_file_name }(partition, segment);
             let Some(inode) = self.disk.find(&path) else { continue };
+            let found = Segment::find(&self.disk, partition, segment);
             // Most of an index file is room for more entries.
-            let random = &mut self.random.disk;
-            let Some(place) = (0..16).find_map(|_| self.disk.flip(inode, random)) else { continue };
+            let (disk, random) = (&mut self.disk, &mut self.random.disk);
+            let flip =
+                |_| if is_index { disk.flip(inode, random) } else { found.as_ref()?.flip(disk, random) };
+            let Some(place) = (0..16).find_map(flip) else { continue };
             self.note("segment rots", [u64::from(is_index), segment.base.get() as u64, place]);
             if is_index {
                 self.met.index_flips += 1;
                 self.rot.indexes.insert(path);
                 continue;
             }
-            let written = self.disk.written(inode);
+            let written = found.map(|found| found.written(&self.disk)).unwrap_or_default();
             if let Some(batch) = placed(&written, segment.base).find(|batch| batch.covers(place)) {
                 self.met.segment_flips += 1;
                 self.rot.hits.push(Hit { partition, segment, batch });
@@ -190,8 +194,8 @@ impl World {
         let extents = served.map(|served| served.segments().extents()).unwrap_or_default();
         let mut next = offset;
         for extent in extents.iter().filter(|extent| extent.end > offset) {
-            let inode = self.disk.find(&segment_file_name(partition, extent.name()));
-            let written = inode.map(|inode| self.disk.written(inode)).unwrap_or_default();
+            let found = Segment::find(&self.disk, partition, extent.name());
+            let written = found.map(|found| found.written(&self.disk)).unwrap_or_default();
             for batch in placed(&written, extent.base) {
                 if batch.next <= next {
                     continue;
@@ -225,7 +229,7 @@ impl World {
         let served = self.node.partition(partition)?;
         let extents = served.segments().extents();
         let extent = *extents.iter().rfind(|extent| extent.base <= offset && offset < extent.end)?;
-        let written = self.disk.written(self.disk.find(&segment_file_name(partition, extent.name()))?);
+        let written = Segment::find(&self.disk, partition, extent.name())?.written(&self.disk);
         let next = placed(&written, extent.base).find(|batch| batch.holds(offset))?.next;
         let hit = self.hits_now(partition, extent).into_iter().rfind(|hit| hit.base <= offset)?;
         let is_passed = || {
@@ -238,14 +242,13 @@ impl World {
 
     /// The batches of a segment that read otherwise than they were written, in their order.
     fn hits_now(&self, partition: PartitionId, extent: SegmentExtent) -> Vec<Placed> {
-        let Some(inode) = self.disk.find(&segment_file_name(partition, extent.name())) else {
-            return Vec::new();
-        };
-        let rotten: Vec<u64> = self.disk.rotten(inode).filter(|&place| place < extent.bytes).collect();
+        let Some(found) = Segment::find(&self.disk, partition, extent.name()) else { return Vec::new() };
+        let mut rotten = found.rotten(&self.disk);
+        rotten.retain(|&place| place < extent.bytes);
         if rotten.is_empty() {
             return Vec::new();
         }
-        let written = self.disk.written(inode);
+        let written = found.written(&self.disk);
         let is_hit = |batch: &Placed| rotten.iter().any(|&place| batch.covers(place));
         let batches = placed(&written, extent.base);
         // What a truncation has cut off is void.
@@ -300,8 +303,8 @@ impl World {
     /// An inspection begins: what has rotted by now it has to find.
     pub(super) fn note_rotten(&mut self, shard: u16, request: &InspectionRequest) {
         let hits = self.hits_now(request.partition, request.extent);
-        let found = self.disk.find(&request.path());
-        let rotten = found.into_iter().flat_map(|inode| self.disk.rotten(inode));
+        let found = Segment::find(&self.disk, request.partition, request.extent.name());
+        let rotten = found.into_iter().flat_map(|found| found.rotten(&self.disk));
         let rotten = rotten.filter(|&place| hits.iter().any(|hit| hit.covers(place))).collect();
         self.node.shard(shard).rotten.insert(request.kind, rotten);
     }
@@ -337,8 +340,8 @@ impl World {
             }
             Ok(Sound { index_damage, .. }) => {
                 let still = |place: &&u64| {
-                    let found = self.disk.find(&path);
-                    found.is_some_and(|inode| self.disk.rotten(inode).any(|left| left == **place))
+                    let found = Segment::find(&self.disk, request.partition, request.extent.name());
+                    found.is_some_and(|found| found.rotten(&self.disk).contains(place))
                 };
                 if let Some(place) = rotten.iter().find(|place| still(place)) {
                     return broken(format!("{request} is called sound, and byte {place} has rotted"));

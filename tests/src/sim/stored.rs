@@ -3,12 +3,60 @@
 
 use bytes::Bytes;
 use ringmain_shard::partition::Partition;
-use ringmain_wal::names::segment_file_name;
+use ringmain_wal::names::{SegmentName, segment_file_name};
+use ringmain_wal::segment::shared::{Part, Table};
 use ringmain_wire::batch;
-use ringmain_wire::ids::Offset;
+use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::checker::Violation;
-use super::disk::Disk;
+use super::disk::{Disk, Inode};
+use super::random::Random;
+
+/// Where the bytes of a segment lie.
+pub(super) struct Segment {
+    pub(super) inode: Inode,
+    /// Where it shares its file.
+    part: Option<Part>,
+}
+
+impl Segment {
+    pub(super) fn find(disk: &Disk, partition: PartitionId, name: SegmentName) -> Option<Self> {
+        let inode = disk.find(&segment_file_name(partition, name))?;
+        let part = || Table::at_end(&disk.written(inode))?.into_part(partition, name.base);
+        Some(Self { inode, part: if name.is_shared { Some(part()?) } else { None } })
+    }
+
+    /// All of it as it was written.
+    pub(super) fn written(&self, disk: &Disk) -> Vec<u8> {
+        let file = disk.written(self.inode);
+        self.part.as_ref().map(|part| part.gather(&file)).unwrap_or(file)
+    }
+
+    /// Its bytes that read otherwise.
+    pub(super) fn rotten(&self, disk: &Disk) -> Vec<u64> {
+        disk.rotten(self.inode).filter_map(|place| self.place_of(place)).collect()
+    }
+
+    /// Flips one of its bits, and says where. Not while its file is part of a log: what rots there is judged by itself.
+    pub(super) fn flip(&self, disk: &mut Disk, random: &mut Random) -> Option<u64> {
+        let Some(part) = &self.part else { return disk.flip(self.inode, random) };
+        if disk.paths_of(self.inode).iter().any(|path| path.starts_with("logs/")) {
+            return None;
+        }
+        let place = random.below(part.bytes());
+        let byte = part.locate(place, 1).next()?;
+        disk.flip_within(self.inode, &(byte.position.into()..byte.end()), random);
+        Some(place)
+    }
+
+    /// Which of its bytes this one of its file is.
+    fn place_of(&self, place: u64) -> Option<u64> {
+        let Some(part) = &self.part else { return Some(place) };
+        let before = part.pieces.iter().take_while(|piece| piece.end() <= place);
+        let within = place.checked_sub(part.pieces.get(before.clone().count())?.position.into())?;
+        Some(before.map(|piece| u64::from(piece.length)).sum::<u64>() + within)
+    }
+}
 
 /// Every batch below `end`, oldest first.
 pub(super) fn batches(disk: &Disk, partition: &Partition, end: Offset) -> Result<Vec<Bytes>, Violation> {
@@ -16,8 +64,10 @@ pub(super) fn batches(disk: &Disk, partition: &Partition, end: Offset) -> Result
     for extent in partition.segments().extents() {
         let path = segment_file_name(partition.id(), extent.name());
         let bad = |what: String| Violation { invariant: "I8", what: format!("{path} {what}") };
-        let Some(inode) = disk.find(&path) else { return Err(bad("is gone".to_owned())) };
-        let mut bytes = disk.written(inode);
+        let Some(segment) = Segment::find(disk, partition.id(), extent.name()) else {
+            return Err(bad("is gone, or its table is".to_owned()));
+        };
+        let mut bytes = segment.written(disk);
         bytes.truncate(extent.bytes as usize);
         let bytes = Bytes::from(bytes);
         let (mut position, mut next) = (0, extent.base);

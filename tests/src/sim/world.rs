@@ -66,7 +66,8 @@ pub(super) type Step = Result<(), Violation>;
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let mut random = Streams::new(seed);
-        let plan = Plan::draw(&mut random.process);
+        let mut plan = Plan::draw(&mut random.process);
+        plan.settle.sharing = super::plan::draw_sharing(seed);
         let mut disk = Disk::default();
         disk.read_errors = plan.read_errors;
         let clients = (0..CLIENTS).map(|index| SimClient::new(index, random.workload.number())).collect();

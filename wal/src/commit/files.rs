@@ -170,6 +170,16 @@ impl LogFiles {
         placed
     }
 
+    /// The next group goes to the file that is ready ahead. False where there is none, or nothing to be left.
+    pub(super) fn leave(&mut self) -> bool {
+        // Replay looks for the next group in the next file, and no further.
+        let can = self.ahead.is_some() && self.position > 0 && self.room() > 0;
+        if can {
+            self.position += self.room();
+        }
+        can
+    }
+
     /// Bytes left in the file in use.
     fn room(&self) -> u64 {
         self.used.back().map_or(0, |used| used.file.bytes - self.position)

@@ -139,6 +139,14 @@ impl Gather {
         Some(group)
     }
 
+    /// The memory of a group's heads serves the next one, unless that has begun.
+    pub(super) fn give_back(&mut self, mut heads: Vec<EntryHead>) {
+        if self.heads.capacity() == 0 {
+            heads.clear();
+            self.heads = heads;
+        }
+    }
+
     /// A group without entries.
     ///
     /// # Panics

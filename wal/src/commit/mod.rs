@@ -378,6 +378,11 @@ impl GroupCommit {
         self.files.forget_before(first_file);
     }
 
+    /// The rest of the file in use takes no group, if the next one is ready. Says whether that is new.
+    pub fn leave_file(&mut self) -> bool {
+        self.files.leave()
+    }
+
     /// Whether a group that waits may have a file beyond [`GroupCommitConfig::log_bytes_max`]. To be allowed while entries wait
     /// that let files go and may need more room than is left: those files and that group would wait for each other.
     pub fn let_exceed(&mut self, may_exceed: bool) {
@@ -545,7 +550,9 @@ impl GroupCommit {
         if !heads.is_empty() {
             self.entries_upto = sequence;
         }
-        GroupWrite::new(sequence, file, position, durable, bytes, heads)
+        let write = GroupWrite::new(sequence, file, position, durable, bytes, &heads);
+        self.gather.give_back(heads);
+        write
     }
 
     /// Whether entries are durable that no header on disk says to be.

@@ -29,11 +29,11 @@ impl GroupWrite {
         position: u64,
         durable: bool,
         bytes: BytesMut,
-        heads: Vec<EntryHead>,
+        heads: &[EntryHead],
     ) -> Self {
         let bytes = bytes.freeze();
         let place = |head: EntryHead| PlacedEntry { head, bytes: bytes.slice(head.range()) };
-        let entries = heads.into_iter().map(place).collect();
+        let entries = heads.iter().copied().map(place).collect();
         Self { sequence, file, position, durable, bytes, entries }
     }
 }

@@ -42,6 +42,8 @@ pub enum EntryKind {
     CompactedState = 12,
     /// The same of a partition that has had transactions, compacted or not.
     TransactionalState = 13,
+    /// The same of a partition with segments that [share their files](crate::segment::shared).
+    SharedState = 14,
 }
 
 impl EntryKind {
@@ -56,7 +58,7 @@ impl EntryKind {
     #[inline]
     #[must_use]
     pub const fn is_state(self) -> bool {
-        matches!(self, Self::State | Self::CompactedState | Self::TransactionalState)
+        matches!(self, Self::State | Self::CompactedState | Self::TransactionalState | Self::SharedState)
     }
 
     /// Whether the bytes are a record batch.
@@ -81,6 +83,7 @@ impl EntryKind {
             11 => Some(Self::Restart),
             12 => Some(Self::CompactedState),
             13 => Some(Self::TransactionalState),
+            14 => Some(Self::SharedState),
             _ => None,
         }
     }

@@ -222,7 +222,7 @@ fn every_kind_parses_back_with_bytes_exactly_if_it_has_any() {
 #[test]
 fn unknown_kinds_and_flags_are_refused_not_ignored() {
     let (_, heads, bytes) = sample();
-    for (place, value) in [(0, 14), (0, 0), (1, 1), (2, 1), (55, 1)] {
+    for (place, value) in [(0, 15), (0, 0), (1, 1), (2, 1), (55, 1)] {
         let mut changed = bytes[..5164].to_vec();
         let mut directory: Vec<u8> = heads.iter().flat_map(EntryHead::encode).collect();
         directory[ENTRY_HEAD_BYTES + place] = value;

@@ -4,6 +4,7 @@ use super::source::{LogSource, ReadWindow, usable_bytes};
 use super::{ReplayConfig, ReplayError};
 use crate::block::{BLOCK_BYTES, is_zero};
 use crate::group::{self, GroupHeader, Sequence};
+use crate::segment::shared::{TABLE_BYTES, Table};
 
 /// A place in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +65,14 @@ pub(super) fn look_ahead(
                 break;
             }
             let is_zero = is_zero(block);
+            let may_be_table = Table::begins(block);
             let Ok(header) = GroupHeader::decode(block, config.salt) else {
+                // It stays behind a file that was shared, also when that is used again.
+                if may_be_table && Table::decode(window.peek(source, file, position, TABLE_BYTES)?).is_some()
+                {
+                    position += TABLE_BYTES as u64;
+                    continue;
+                }
                 ahead.blocks_unknown += u64::from(!is_zero);
                 position += BLOCK_BYTES as u64;
                 continue;

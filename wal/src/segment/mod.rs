@@ -4,6 +4,7 @@
 
 mod index;
 mod scan;
+pub mod shared;
 
 pub use index::{
     FORMAT_VERSION, INDEX_FILE_BYTES_MAX, Index, IndexBuilder, IndexDamage, IndexEntry, IndexFooter,

@@ -4,14 +4,16 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Produce
 
 use super::replication::{self, ReplicationState};
 use super::{
-    FORMAT_VERSION, FORMAT_VERSION_COMPACTED, FORMAT_VERSION_REPLICATED, FORMAT_VERSION_TRANSACTIONAL,
-    PartitionState, ProducerSnapshot, RememberedBatch, SegmentExtent, StateDamage, TransactionsState,
+    FORMAT_VERSION, FORMAT_VERSION_COMPACTED, FORMAT_VERSION_REPLICATED, FORMAT_VERSION_SHARED,
+    FORMAT_VERSION_TRANSACTIONAL, PartitionState, ProducerSnapshot, RememberedBatch, SegmentExtent,
+    SharedFile, StateDamage, TransactionsState,
 };
 use crate::group::EntryKind;
 use crate::layout::{Reader, put_count};
 
 const SEGMENT_BYTES: usize = 40;
 const COMPACTED_SEGMENT_BYTES: usize = SEGMENT_BYTES + 4;
+const SHARED_BYTES: usize = 16;
 const EPOCH_BYTES: usize = 12;
 /// The fixed part, without the batches.
 const PRODUCER_BYTES: usize = 14;
@@ -25,6 +27,17 @@ const FLAG_FORGETFUL: u32 = 4;
 
 pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     let mut out = Vec::new();
+    let shared =
+        || (0_u32..).zip(&state.segments).filter_map(|(place, segment)| Some((place, segment.shared?)));
+    if shared().next().is_some() {
+        out.extend_from_slice(&FORMAT_VERSION_SHARED.to_le_bytes());
+        put_count(&mut out, shared().count());
+        for (place, file) in shared() {
+            out.extend_from_slice(&place.to_le_bytes());
+            out.extend_from_slice(&file.id.to_le_bytes());
+            out.extend_from_slice(&file.bytes.to_le_bytes());
+        }
+    }
     if let Some(transactions) = &state.transactions {
         out.extend_from_slice(&FORMAT_VERSION_TRANSACTIONAL.to_le_bytes());
         transactions.encode(&mut out);
@@ -86,6 +99,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
 /// The kind of entry for these bytes: one that versions refuse which could not read them.
 pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
     match Reader::new(state).u32() {
+        Some(FORMAT_VERSION_SHARED) => EntryKind::SharedState,
         Some(FORMAT_VERSION_TRANSACTIONAL) => EntryKind::TransactionalState,
         Some(FORMAT_VERSION_COMPACTED) => EntryKind::CompactedState,
         _ => EntryKind::State,
@@ -94,6 +108,26 @@ pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
 
 /// The state as its fields say; whether they fit each other is not looked at.
 pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
+    let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_SHARED.to_le_bytes()) else {
+        return decode_unshared(bytes);
+    };
+    let mut reader = Reader::new(rest);
+    let shared = reader.list(SHARED_BYTES, |reader| {
+        Some((reader.u32()? as usize, SharedFile { id: reader.u64()?, bytes: reader.u32()? }))
+    });
+    let shared = shared.ok_or(StateDamage::Bounds)?;
+    if shared.is_empty() || !shared.is_sorted_by(|a, b| a.0 < b.0) {
+        return Err(StateDamage::Order);
+    }
+    let mut state = decode_unshared(reader.rest())?;
+    for (place, file) in shared {
+        state.segments.get_mut(place).ok_or(StateDamage::Order)?.shared = Some(file);
+    }
+    Ok(state)
+}
+
+/// All but which of its segments share their files.
+fn decode_unshared(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
     let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_TRANSACTIONAL.to_le_bytes()) else {
         return decode_rest(Reader::new(bytes));
     };
@@ -158,6 +192,7 @@ fn decode_segment(reader: &mut Reader<'_>, is_compacted: bool) -> Option<Segment
         created: reader.timestamp()?,
         max_timestamp: reader.timestamp()?,
         revision: if is_compacted { reader.u32()? } else { 0 },
+        shared: None,
     })
 }
 

@@ -30,6 +30,9 @@
 //! | last markers: producer, epoch, offset, epoch and offset of the coordinator | 4 + 30 each |
 //! | aborted transactions: producer, first offset, offset of the marker | 4 + 24 each |
 //!
+//! Format 5 is that of partitions with segments that share their files. Behind its version stands a list of these, then a whole state of
+//! format 1 to 4. Each has its place among the segments, the identity of its file and where the table stands there: 4 + 8 + 4 bytes.
+//!
 //! There is no CRC: the log entry has one.
 
 mod codec;
@@ -40,6 +43,7 @@ use core::fmt;
 
 use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
+use crate::block::is_whole_blocks;
 use crate::names::SegmentName;
 
 pub(crate) use codec::entry_kind_of;
@@ -52,8 +56,10 @@ pub const FORMAT_VERSION: u32 = 1;
 pub const FORMAT_VERSION_REPLICATED: u32 = 2;
 /// The format of states of partitions that were compacted.
 pub const FORMAT_VERSION_COMPACTED: u32 = 3;
-/// The format of states of partitions that have had transactions, the newest that this version reads.
+/// The format of states of partitions that have had transactions.
 pub const FORMAT_VERSION_TRANSACTIONAL: u32 = 4;
+/// The format of states of partitions with segments that share their files, the newest that this version reads.
+pub const FORMAT_VERSION_SHARED: u32 = 5;
 
 /// Batches remembered a producer: as many as a producer may have in flight (KIP-98).
 pub const REMEMBERED_BATCHES_MAX: usize = 5;
@@ -99,13 +105,24 @@ pub struct SegmentExtent {
     pub max_timestamp: TimestampMs,
     /// How often it was written anew by a compaction: part of its [name](Self::name).
     pub revision: u32,
+    /// The former log file that it [shares](crate::segment::shared) with other partitions; none if it has a file of its own.
+    pub shared: Option<SharedFile>,
+}
+
+/// A log file that stays, as segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SharedFile {
+    /// The same for all segments in it. Only tells how much of it is still needed.
+    pub id: u64,
+    /// Its bytes as a log file: the table stands behind them.
+    pub bytes: u32,
 }
 
 impl SegmentExtent {
     /// What its files are called.
     #[must_use]
     pub const fn name(&self) -> SegmentName {
-        SegmentName { base: self.base, revision: self.revision }
+        SegmentName { base: self.base, revision: self.revision, is_shared: self.shared.is_some() }
     }
 }
 
@@ -188,6 +205,9 @@ impl PartitionState {
             && (Offset::ZERO..=*settled_end).contains(compacted_upto)
             && segments.iter().all(|segment| Offset::ZERO <= segment.base && segment.base < segment.end)
             && segments.iter().all(|segment| segment.end <= *settled_end)
+            && segments.iter().all(|segment| {
+                segment.shared.is_none_or(|file| segment.revision == 0 && is_whole_blocks(file.bytes.into()))
+            })
             && segments.is_sorted_by(|a, b| a.end <= b.base)
             && epochs.iter().all(|(_, start)| Offset::ZERO <= *start && start <= epochs_upto)
             && epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1)
@@ -228,7 +248,7 @@ impl fmt::Display for StateDamage {
                 write!(
                     out,
                     "the partition's state has format version {found}, this version reads up to \
-                     {FORMAT_VERSION_TRANSACTIONAL}"
+                     {FORMAT_VERSION_SHARED}"
                 )
             }
             Self::Bounds => out.write_str("the partition's state is not as long as its lists say"),

@@ -7,7 +7,15 @@ use super::*;
 
 fn segment(base: i64, end: i64) -> SegmentExtent {
     let (created, max_timestamp) = (TimestampMs(1_700_000_000_000), TimestampMs(-1));
-    SegmentExtent { base: Offset(base), end: Offset(end), bytes: 77, created, max_timestamp, revision: 0 }
+    SegmentExtent {
+        base: Offset(base),
+        end: Offset(end),
+        bytes: 77,
+        created,
+        max_timestamp,
+        revision: 0,
+        shared: None,
+    }
 }
 
 fn batch(base: i64, next: i64) -> RememberedBatch {
@@ -47,6 +55,25 @@ fn replicated() -> PartitionState {
     let mut state = PartitionState { replication: Some(replication), ..sample() };
     state.epochs.push((LeaderEpoch(4), Offset(600)));
     state
+}
+
+#[test]
+fn shared_files_stand_in_front_of_a_state_that_older_versions_refuse() {
+    for bare in [sample(), replicated()] {
+        let mut state = bare.clone();
+        state.segments[1].shared = Some(SharedFile { id: 7 << 48 | 9, bytes: 1 << 26 });
+        let encoded = state.encode();
+        let front = [5, 1, 1, 9, 7 << 16, 1 << 26].map(u32::to_le_bytes).concat();
+        assert_eq!(encoded, [front, bare.encode()].concat());
+        assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::SharedState);
+        assert_eq!(PartitionState::decode(&encoded), Ok(state));
+        // A segment that there is not, and a table that begins within a block.
+        for place in [9, 20] {
+            let mut changed = encoded.clone();
+            changed[place] = 1;
+            assert_eq!(PartitionState::decode(&changed), Err(StateDamage::Order));
+        }
+    }
 }
 
 #[test]
@@ -146,7 +173,7 @@ fn other_versions_flags_and_lengths_are_refused() {
         changed[place] = value;
         PartitionState::decode(&changed)
     };
-    assert_eq!(with(0, 5), Err(StateDamage::FormatVersion { found: 5 }));
+    assert_eq!(with(0, 6), Err(StateDamage::FormatVersion { found: 6 }));
     assert_eq!(with(0, 2), Err(StateDamage::Bounds), "what only a replicated partition has is missing");
     assert_eq!(with(4, 2), Err(StateDamage::Bounds));
     for count in [32, 116, 144, 158] {
@@ -207,6 +234,7 @@ fn states() -> impl Strategy<Value = PartitionState> {
                     created: timestamp,
                     max_timestamp: timestamp,
                     revision: if is_compacted { timestamp.0 as u32 } else { 0 },
+                    shared: None,
                 }
             };
             let segments = segments.into_iter().map(&mut extent).collect();

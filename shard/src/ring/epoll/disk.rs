@@ -6,7 +6,10 @@ use std::io::IoSlice;
 use std::os::fd::RawFd;
 use std::sync::{Mutex, PoisonError};
 
-use rustix::fs::{AtFlags, Mode, OFlags, fdatasync, fsync, mkdirat, openat, renameat, unlinkat};
+use rustix::fs::{
+    AtFlags, FallocateFlags, Mode, OFlags, fallocate, fdatasync, fsync, linkat, mkdirat, openat, renameat,
+    statat, unlinkat,
+};
 use rustix::io::{Errno, ReadWriteFlags, pread, pwrite, pwritev2, retry_on_intr};
 
 use super::borrow;
@@ -75,6 +78,18 @@ impl Disk {
             }
             FileCall::Rename { directory, from, to } => {
                 renameat(borrow(*directory), &**from, borrow(*directory), &**to).map(|()| 0)
+            }
+            FileCall::Link { directory, from, to } => {
+                linkat(borrow(*directory), &**from, borrow(*directory), &**to, AtFlags::empty()).map(|()| 0)
+            }
+            FileCall::Status { directory, path, status } => {
+                let found = statat(borrow(*directory), &**path, AtFlags::SYMLINK_NOFOLLOW)?;
+                status.links = u32::try_from(u128::from(found.st_nlink)).unwrap_or(u32::MAX);
+                status.bytes = found.st_size.cast_unsigned();
+                Ok(0)
+            }
+            FileCall::Allocate { file, bytes } => {
+                fallocate(borrow(*file), FallocateFlags::empty(), 0, *bytes).map(|()| 0)
             }
             FileCall::CreateDirectory { directory, path } => {
                 mkdirat(borrow(*directory), &**path, Mode::from_raw_mode(DIRECTORY_MODE)).map(|()| 0)

@@ -4,6 +4,7 @@ use std::os::fd::{AsRawFd, RawFd};
 
 use bytes::Bytes;
 use io_uring::{opcode, squeue, types};
+use rustix::fs::StatxFlags;
 
 use super::buffers::BUFFER_GROUP;
 use crate::effect::WriteSync;
@@ -82,6 +83,17 @@ fn file_entry(call: &mut FileCall) -> squeue::Entry {
             // Without flags: some filesystems refuse them all.
             opcode::RenameAt::new(directory, from.as_ptr(), directory, to.as_ptr()).build()
         }
+        FileCall::Link { directory, from, to } => {
+            let directory = types::Fd(*directory);
+            opcode::LinkAt::new(directory, from.as_ptr(), directory, to.as_ptr()).build()
+        }
+        FileCall::Status { directory, path, status } => {
+            opcode::Statx::new(types::Fd(*directory), path.as_ptr(), (&raw mut **status).cast())
+                .flags(libc::AT_SYMLINK_NOFOLLOW)
+                .mask((StatxFlags::NLINK | StatxFlags::SIZE).bits())
+                .build()
+        }
+        FileCall::Allocate { file, bytes } => opcode::Fallocate::new(types::Fd(*file), *bytes).build(),
         FileCall::CreateDirectory { directory, path } => {
             opcode::MkDirAt::new(types::Fd(*directory), path.as_ptr()).mode(DIRECTORY_MODE).build()
         }

@@ -25,7 +25,9 @@ const NEEDED: &[Needed] = &[
     (opcode::AsyncCancel::CODE, "IORING_OP_ASYNC_CANCEL", "5.5"),
     (opcode::Close::CODE, "IORING_OP_CLOSE", "5.6"),
     (opcode::Connect::CODE, "IORING_OP_CONNECT", "5.5"),
+    (opcode::Fallocate::CODE, "IORING_OP_FALLOCATE", "5.6"),
     (opcode::Fsync::CODE, "IORING_OP_FSYNC", "5.1"),
+    (opcode::LinkAt::CODE, "IORING_OP_LINKAT", "5.15"),
     (opcode::MkDirAt::CODE, "IORING_OP_MKDIRAT", "5.15"),
     (opcode::MsgRingData::CODE, "IORING_OP_MSG_RING", "5.18"),
     (opcode::OpenAt::CODE, "IORING_OP_OPENAT", "5.6"),
@@ -34,6 +36,7 @@ const NEEDED: &[Needed] = &[
     (opcode::RenameAt::CODE, "IORING_OP_RENAMEAT", "5.11"),
     (opcode::Send::CODE, "IORING_OP_SEND", "5.6"),
     (opcode::SendMsg::CODE, "IORING_OP_SENDMSG", "5.3"),
+    (opcode::Statx::CODE, "IORING_OP_STATX", "5.6"),
     (opcode::UnlinkAt::CODE, "IORING_OP_UNLINKAT", "5.11"),
     (opcode::Write::CODE, "IORING_OP_WRITE", "5.6"),
 ];

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use ringmain_wal::segment::shared::Part;
 
 use super::operations::PieceId;
 use super::recency::Recency;
@@ -38,6 +41,8 @@ struct Descriptor {
     state: State,
     /// Its segment was forgotten: it goes as soon as no read uses it.
     is_forgotten: bool,
+    /// Where its segment's batches lie, if it is shared and a read has found that out.
+    part: Option<Arc<Part>>,
 }
 
 #[derive(Debug)]
@@ -107,7 +112,7 @@ impl Descriptors {
         self.make_room(effects);
         let number = self.unused_number();
         let state = State::Opening { waiting: vec![piece] };
-        self.files.insert(number, Descriptor { segment, state, is_forgotten: false });
+        self.files.insert(number, Descriptor { segment, state, is_forgotten: false, part: None });
         self.current.insert(segment, number);
         self.recency.touch(number);
         open(number, segment, effects);
@@ -117,6 +122,16 @@ impl Descriptors {
     /// Keeps no more than so many files open from now on.
     pub(super) const fn set_files_max(&mut self, files_max: usize) {
         self.files_max = files_max;
+    }
+
+    /// Where the segment's batches lie in a file that it shares, if that is known.
+    pub(super) fn part(&self, number: FileNumber) -> Option<Arc<Part>> {
+        self.files[&number].part.clone()
+    }
+
+    /// A read has found that out, or has not.
+    pub(super) fn set_part(&mut self, number: FileNumber, part: Option<Arc<Part>>) {
+        self.file(number).part = part;
     }
 
     /// A piece has been read from its file.

@@ -333,7 +333,12 @@ impl Reading {
             job.window.empty();
         }
         let span = job.next_read(needed_bytes, &self.config);
-        let piece = Piece { owner: Owner::Job(id), segment: job.request.segment(), span };
+        let piece = Piece {
+            owner: Owner::Job(id),
+            segment: job.request.segment(),
+            shared: job.request.extent.shared,
+            span,
+        };
         match turn {
             Turn::Next => self.operations.queue_first(piece),
             Turn::Last => self.operations.queue(piece),
@@ -359,7 +364,8 @@ impl Reading {
             && job.is_sequential
             && let Some((segment, span)) = self.streams.read_ahead(stream, read_bytes)
         {
-            self.operations.queue(Piece { owner: Owner::Stream(stream), segment, span });
+            let shared = job.request.extent.shared;
+            self.operations.queue(Piece { owner: Owner::Stream(stream), segment, shared, span });
         }
     }
 

@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use ringmain_wal::state::SharedFile;
 
 use super::ahead::StreamId;
 use super::descriptors::{Acquired, Descriptors, FileNumber};
 use super::request::{JobId, ReadingConfig, SegmentId};
-use super::token::{ReadToken, token};
+use super::token::{PIECES, ReadToken, token};
 use super::window::Span;
 use crate::effect::{Effect, Effects, FileOperation};
 use crate::event::{FileError, FileOutcome};
+use crate::gathering::{Gathering, Wanted};
 
-/// A piece under way; never used again.
+/// A piece under way; used again only after hundreds of billions of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store) struct PieceId(pub(super) u64);
 
@@ -22,6 +24,8 @@ pub(in crate::store) struct PieceId(pub(super) u64);
 pub(super) struct Piece {
     pub(super) owner: Owner,
     pub(super) segment: SegmentId,
+    /// The file that it shares, if it does.
+    pub(super) shared: Option<SharedFile>,
     pub(super) span: Span,
 }
 
@@ -48,7 +52,7 @@ pub(super) struct Operations {
     queue: VecDeque<Piece>,
     /// Started: being read, or waiting for its file to be opened.
     under_way: BTreeMap<PieceId, Piece>,
-    reading: BTreeMap<PieceId, FileNumber>,
+    reading: BTreeMap<PieceId, (FileNumber, Option<Gathering>)>,
     started: u64,
     descriptors: Descriptors,
 }
@@ -92,7 +96,7 @@ impl Operations {
             && let Some(piece) = self.queue.pop_front()
         {
             self.started += 1;
-            let id = PieceId(self.started);
+            let id = PieceId(self.started % PIECES);
             self.under_way.insert(id, piece);
             if let Acquired::Open(file) = self.descriptors.acquire(piece.segment, id, effects) {
                 self.read(id, file, effects);
@@ -109,14 +113,25 @@ impl Operations {
     ) -> Vec<Finished> {
         match token {
             ReadToken::Open(file) => self.opened(file, result.err(), effects),
-            ReadToken::Read(id) => {
-                let file = self.reading.remove(&id).expect("a piece is read once");
-                self.descriptors.release(file, effects);
+            ReadToken::Read(id, number) => {
+                let (file, gathering) = self.reading.get_mut(&id).expect("a piece is read once");
+                let result = match gathering {
+                    Some(gathering) => {
+                        let Some(result) = gathering.handle(number.into(), result) else {
+                            gather(id, *file, gathering, effects);
+                            return Vec::new();
+                        };
+                        self.descriptors.set_part(*file, gathering.part());
+                        result
+                    }
+                    None => result.map(|outcome| match outcome {
+                        FileOutcome::Read(bytes) => bytes,
+                        other => unreachable!("a read gave {other:?}"),
+                    }),
+                };
+                self.descriptors.release(*file, effects);
+                self.reading.remove(&id);
                 let piece = self.under_way.remove(&id).expect("a piece that is read is under way");
-                let result = result.map(|outcome| match outcome {
-                    FileOutcome::Read(bytes) => bytes,
-                    FileOutcome::Done => unreachable!("a read gives bytes"),
-                });
                 vec![Finished { piece, result }]
             }
             ReadToken::Close(file) => {
@@ -169,9 +184,27 @@ impl Operations {
     }
 
     fn read<M>(&mut self, id: PieceId, file: FileNumber, effects: &mut Effects<M>) {
-        let Span { position, length } = self.under_way[&id].span;
-        let operation = FileOperation::Read { file: file.id(), position, length };
-        effects.push(Effect::File { token: token(ReadToken::Read(id)), operation });
-        self.reading.insert(id, file);
+        let Piece { segment, shared, span: Span { position, length }, .. } = self.under_way[&id];
+        let mut gathering = shared.map(|shared| {
+            let wanted =
+                Wanted { partition: segment.partition, base: segment.name.base, shared, position, length };
+            Gathering::new(wanted, self.descriptors.part(file))
+        });
+        match &mut gathering {
+            Some(gathering) => gather(id, file, gathering, effects),
+            None => {
+                let operation = FileOperation::Read { file: file.id(), position, length };
+                effects.push(Effect::File { token: token(ReadToken::Read(id, 0)), operation });
+            }
+        }
+        self.reading.insert(id, (file, gathering));
+    }
+}
+
+/// Begins all reads that a piece out of a shared file needs by now.
+fn gather<M>(id: PieceId, file: FileNumber, gathering: &mut Gathering, effects: &mut Effects<M>) {
+    while let Some((number, operation)) = gathering.poll(file.id()) {
+        let number = u16::try_from(number).expect("a table has a few thousand pieces");
+        effects.push(Effect::File { token: token(ReadToken::Read(id, number)), operation });
     }
 }

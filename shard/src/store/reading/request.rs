@@ -162,8 +162,8 @@ impl SegmentId {
     /// The segment of a partition that begins there, however often it was compacted; or all of them.
     pub(super) fn range(partition: PartitionId, base: Option<Offset>) -> RangeInclusive<Self> {
         let (first, last) = base.map_or((Offset::ZERO, Offset(i64::MAX)), |base| (base, base));
-        let first = SegmentName { base: first, revision: 0 };
-        let last = SegmentName { base: last, revision: u32::MAX };
+        let first = SegmentName::from(first);
+        let last = SegmentName { base: last, revision: u32::MAX, is_shared: true };
         Self { partition, name: first }..=Self { partition, name: last }
     }
 

@@ -11,8 +11,8 @@ use crate::store::token::StoreToken;
 pub(in crate::store) enum ReadToken {
     /// A segment file is opened.
     Open(FileNumber),
-    /// A piece of a segment file is read.
-    Read(PieceId),
+    /// A piece of a segment is read; where that shares its file, by several operations, which have numbers.
+    Read(PieceId, u16),
     /// A segment file is closed.
     Close(FileNumber),
     /// A step of reading an index file.
@@ -20,13 +20,15 @@ pub(in crate::store) enum ReadToken {
 }
 
 const KIND_SHIFT: u32 = 54;
+/// So many pieces can be told apart.
+pub(super) const PIECES: u64 = 1 << (KIND_SHIFT - u16::BITS);
 
 impl ReadToken {
     /// The token in 56 bits.
     pub(in crate::store) fn encode(self) -> u64 {
         let (kind, value) = match self {
             Self::Open(file) => (0, u64::from(file.0)),
-            Self::Read(piece) => (1, piece.0),
+            Self::Read(piece, number) => (1, piece.0 << u16::BITS | u64::from(number)),
             Self::Close(file) => (2, u64::from(file.0)),
             Self::Index(load) => (3, u64::from(load.0)),
         };
@@ -44,7 +46,7 @@ impl ReadToken {
         let file = || FileNumber(number());
         match token >> KIND_SHIFT {
             0 => Self::Open(file()),
-            1 => Self::Read(PieceId(value)),
+            1 => Self::Read(PieceId(value >> u16::BITS), value as u16),
             2 => Self::Close(file()),
             3 => Self::Index(LoadNumber(number())),
             kind => unreachable!("reading never made a token of kind {kind}"),
@@ -66,8 +68,8 @@ mod tests {
         for token in [
             ReadToken::Open(FileNumber(0)),
             ReadToken::Open(FileNumber(u32::MAX)),
-            ReadToken::Read(PieceId(0)),
-            ReadToken::Read(PieceId((1 << KIND_SHIFT) - 1)),
+            ReadToken::Read(PieceId(0), 0),
+            ReadToken::Read(PieceId(PIECES - 1), u16::MAX),
             ReadToken::Close(FileNumber(7)),
             ReadToken::Index(LoadNumber(u32::MAX)),
         ] {

@@ -5,14 +5,48 @@ use std::collections::VecDeque;
 use ringmain_wire::ids::Offset;
 
 use super::SettleConfig;
+use super::bucket::Bucket;
 use crate::partition::tail::{LogPlace, Tail};
 use crate::store::Store;
+use crate::time::Mono;
 
 /// Of what is appended until a window begins, one such part is let go at a time.
 const PARTS_OF_WINDOW: usize = 32;
 
 /// Memory of what was deleted that is given back in one turn: a gigabyte at once takes a tenth of a second.
 const LEAVING_BYTES_PER_TURN: usize = 8 << 20;
+
+/// Memory for records grows so fast at most, in bytes a second and in steps of a quarter of that, once it has what windows need. The kernel
+/// has to find and clear each new page, which under large batches takes more time than all else; what the oldest records leave is at hand.
+const GROWTH_BYTES: usize = 32 << 20;
+
+/// How much memory records may take by now, if settled ones can go.
+#[derive(Debug)]
+pub(super) struct Growth {
+    bytes_max: usize,
+    /// What windows need.
+    bytes_min: usize,
+    bucket: Bucket,
+}
+
+impl Growth {
+    pub(super) fn new(config: &SettleConfig) -> Self {
+        let bytes_min = (config.start_bytes / 2 * 3).max(2 * GROWTH_BYTES);
+        Self {
+            bytes_max: bytes_min,
+            bytes_min,
+            bucket: Bucket::full(GROWTH_BYTES as u64, GROWTH_BYTES as u64),
+        }
+    }
+
+    /// Records take `bytes` now. What they have given back is new again.
+    fn note(&mut self, now: Mono, bytes: usize) {
+        self.bytes_max = self.bytes_max.min(bytes + GROWTH_BYTES).max(self.bytes_min);
+        while bytes > self.bytes_max && self.bucket.take(now, GROWTH_BYTES as u64 / 4).is_ok() {
+            self.bytes_max += GROWTH_BYTES / 4;
+        }
+    }
+}
 
 /// Places in the log, and what was appended between them.
 #[derive(Debug, Default)]
@@ -89,7 +123,8 @@ impl Leaving {
 
 impl Store {
     /// Gives memory back that nobody can ask for any more, and more of it where there is little left.
-    pub(super) fn tend_memory(&mut self) {
+    pub(super) fn tend_memory(&mut self, now: Mono) {
+        self.settling.growth.note(now, self.tail_bytes);
         self.settling.leaving.go_on();
         self.bound_cache();
     }
@@ -97,7 +132,9 @@ impl Store {
     /// Lets the oldest settled records go while memory is scarce, or might be: a batch holds the whole piece of memory that
     /// it was appended to, so few that are left of a long log can hold far more than their share.
     pub(super) fn bound_cache(&mut self) {
-        while (self.is_memory_scarce() || self.settling.marks.bytes > self.config.settle.press_bytes)
+        while (self.is_memory_scarce()
+            || self.tail_bytes > self.settling.growth.bytes_max
+            || self.settling.marks.bytes > self.config.settle.press_bytes)
             && let Some(place) = self.settling.marks.pop(self.settling.former_upto)
         {
             for here in self.residents.iter_mut().flatten() {
@@ -135,6 +172,18 @@ mod tests {
     }
 
     #[test]
+    fn memory_grows_at_a_rate_and_does_so_again_when_it_was_given_back() {
+        const MIB: usize = 1 << 20;
+        let mut growth = Growth::new(&SettleConfig::within(4096 * MIB, 1 << 30));
+        let mut allowed = |second: u64, bytes: usize| {
+            growth.note(Mono(second * 1_000_000_000), bytes * MIB);
+            growth.bytes_max / MIB
+        };
+        assert_eq!([allowed(1, 0), allowed(1, 390), allowed(1, 900), allowed(1, 900)], [384, 392, 416, 416]);
+        assert_eq!([allowed(2, 900), allowed(3, 900), allowed(9, 470), allowed(9, 0)], [448, 480, 480, 384]);
+    }
+
+    #[test]
     fn what_a_deleted_partition_had_goes_over_several_turns() {
         let mut tail = Tail::default();
         for offset in 0..5 {
@@ -146,6 +195,7 @@ mod tests {
                 charge: LEAVING_BYTES_PER_TURN / 2,
                 place: LogPlace::default(),
                 arrived: None,
+                position: None,
             });
         }
         let mut leaving = Leaving([tail].into());

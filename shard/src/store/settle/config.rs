@@ -1,5 +1,7 @@
 //! When settling begins, and in what pieces it works.
 
+use crate::store::SharingConfig;
+
 /// How a store settles.
 #[derive(Clone, Debug)]
 pub struct SettleConfig {
@@ -23,6 +25,8 @@ pub struct SettleConfig {
     /// Bytes that it may write beside that for each byte appended: more than one, so that a window is over before the next
     /// is due, and not many more, because what waits in the disk's cache is in the way of the next log group.
     pub bytes_per_byte: u64,
+    /// Which log files stay as they are instead; none where all batches are copied.
+    pub sharing: Option<SharingConfig>,
 }
 
 impl SettleConfig {
@@ -40,6 +44,7 @@ impl SettleConfig {
             jobs_max: 4,
             bytes_per_second: 32 << 20,
             bytes_per_byte: 2,
+            sharing: None,
         }
     }
 }

@@ -101,7 +101,15 @@ impl SettleJob {
             let base = first.base_offset;
             let max_timestamp = TimestampMs(i64::MIN);
             (
-                SegmentExtent { base, end: base, bytes: 0, created: now, max_timestamp, revision: 0 },
+                SegmentExtent {
+                    base,
+                    end: base,
+                    bytes: 0,
+                    created: now,
+                    max_timestamp,
+                    revision: 0,
+                    shared: None,
+                },
                 IndexBuilder::default(),
             )
         });

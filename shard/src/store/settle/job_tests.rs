@@ -26,6 +26,7 @@ fn batch(offset: i64, bytes: usize) -> TailBatch {
         bytes: batch.into(),
         place: LogPlace { generation: Generation(1), sequence: Sequence(1) },
         arrived: None,
+        position: None,
     }
 }
 

@@ -28,13 +28,14 @@ use crate::partition::tail::{LogPlace, TailBatch};
 use crate::time::{Mono, Now};
 
 use self::bucket::Bucket;
-use self::cache::{Leaving, Marks};
+use self::cache::{Growth, Leaving, Marks};
 pub use self::config::SettleConfig;
 use self::job::{SettleJob, Settled};
 use self::windows::Window;
 use super::aging::Aged;
 use super::pending::PendingKind;
 use super::removal::Void;
+use super::sharing::Shares;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store, resident};
 
@@ -52,6 +53,7 @@ pub(super) struct Settling {
     /// Everything up to here was settled, carried or put in a state by the last window.
     former_upto: LogPlace,
     marks: Marks,
+    growth: Growth,
     pub(super) leaving: Leaving,
     /// Memory that log groups with records took since the last window began.
     gathered_since: usize,
@@ -106,6 +108,7 @@ impl Settling {
             has_ended: false,
             former_upto: begins,
             marks: Marks::default(),
+            growth: Growth::new(config),
             leaving: Leaving::default(),
             gathered_since: 0,
             refused_since: false,
@@ -181,6 +184,12 @@ impl Settling {
         if can_begin { Some(Mono::default()) } else { self.paused_until }
     }
 
+    /// Something of a partition was settled without a job: the window looks at it again, and at those that wait.
+    pub(super) fn go_on_with(&mut self, partition: PartitionId) {
+        self.queue.push_front(partition);
+        self.unblock();
+    }
+
     /// A job or a removal of some partition has ended.
     pub(super) fn unblock(&mut self) {
         self.queue.extend(self.blocked.drain(..));
@@ -205,7 +214,7 @@ impl Store {
             {
                 self.begin_partial_window();
             } else {
-                return self.tend_memory();
+                return self.tend_memory(now.mono);
             }
         }
         for _ in 0..PARTITIONS_PER_TURN {
@@ -220,8 +229,9 @@ impl Store {
             }
         }
         // Before it is looked at whether memory presses: what readers may want does not.
-        self.tend_memory();
+        self.tend_memory(now.mono);
         self.start_steps(now.mono, effects);
+        self.start_sharing_steps(effects);
         if self.is_window_over() {
             self.end_window();
         }
@@ -283,24 +293,38 @@ impl Store {
 
     /// What this window does for one partition: settle a run of its batches, carry its tail, or renew its state.
     fn settle_partition(&mut self, id: PartitionId, now: Now) -> Result<(), Refused> {
-        if self.settling.works_on(id, None) || self.removal.concerns_partition(id) {
+        // Nothing waits for the files of one that is gone: they may be thousands.
+        let Some(&slot) = self.slots.get(&id) else { return Ok(()) };
+        if self.settling.works_on(id, None)
+            || self.sharing.works_on(id, None)
+            || self.removal.concerns_partition(id)
+        {
             self.settling.blocked.push(id);
             return Ok(());
         }
-        let Some(&slot) = self.slots.get(&id) else { return Ok(()) };
         let (clock, aborted_kept) = (self.clock(now), self.aborted_kept());
-        let config = &self.config.settle;
-        let here = resident(&mut self.residents, slot);
-        let is_aged = here.is_aged(clock, aborted_kept);
+        let is_aged = resident(&mut self.residents, slot).is_aged(clock, aborted_kept);
         if !is_aged && self.settling.window.as_ref().is_some_and(|window| window.is_partial) {
             // Another window has settled them meanwhile.
             return Ok(());
         }
-        let partition = &mut here.partition;
+        match self.share(id, now.wall) {
+            Shares::Now => return Ok(()),
+            Shares::Later => {
+                self.settling.blocked.push(id);
+                return Ok(());
+            }
+            Shares::Nothing => {}
+        }
+        let window = self.settling.window.as_ref().filter(|window| window.awaits_file && !is_aged);
+        let is_copied = self.copies_batch(id, window.map(|window| window.upto));
+        let config = &self.config.settle;
+        let partition = &mut resident(&mut self.residents, slot).partition;
         let mut bytes = 0;
         let run: Vec<TailBatch> = partition
             .unsettled()
             .take(config.run_batches_max)
+            .take_while(|batch| is_copied(batch))
             .take_while(|batch| {
                 bytes += batch.bytes.len();
                 bytes - batch.bytes.len() < config.run_bytes_max

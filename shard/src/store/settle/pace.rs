@@ -16,6 +16,12 @@ impl Settling {
         })
     }
 
+    /// Whether nothing needs a window yet, and up to `bytes` more may be appended than begin one.
+    pub(in crate::store) fn can_wait(&self, config: &SettleConfig, bytes: u64) -> bool {
+        let is_needed = self.inherits || self.refused_since || self.disk_full || self.carries_uncommitted;
+        !is_needed && (self.gathered_since as u64) < config.start_bytes as u64 + bytes
+    }
+
     /// Whether the log may exceed its limit: files of it wait for batches that cannot be settled, however many there are. There
     /// is room to carry what producers wait for, but a start with fewer shards or a smaller log may find more than that. Votes
     /// need room until then, too, or it would never be committed.
@@ -32,7 +38,14 @@ impl Store {
         // What a window carries moves on, until it is in the next file and the one it was in can go.
         let has_something = gathered_since > 0 || !was_thorough || lacked_log_since;
         let is_due = gathered_since >= self.config.settle.start_bytes || refused_since && has_something;
-        !self.closing && (inherits || is_due)
+        // All that is new lies in a file that may stay as it is.
+        let waits = || {
+            let awaited = self.awaited_file();
+            awaited.is_some_and(|first| {
+                self.log_place(first.previous().min(self.commit.mark())) <= self.settling.former_upto
+            })
+        };
+        !self.closing && (inherits || is_due && !waits())
     }
 
     /// Whether it is late, or memory or log run short: settling goes as fast as the disk does.

@@ -3,9 +3,9 @@
 use ringmain_wal::group::Sequence;
 use ringmain_wal::names::{log_file_name, spare_file_name};
 
-use crate::partition::Partition;
 use crate::partition::producers::PRODUCERS_MAX;
 use crate::partition::tail::LogPlace;
+use crate::partition::{Partition, STATE_SEGMENT_BYTES};
 use crate::store::Store;
 use crate::store::removal::Void;
 
@@ -25,13 +25,17 @@ pub(super) struct Window {
     pub(super) settled_before: u64,
     /// It takes only some partitions, because of their records' age: the log is as long behind it as before.
     pub(super) is_partial: bool,
+    /// It ends before a log file that may stay as it is, and leaves the large batches there alone.
+    pub(super) awaits_file: bool,
 }
 
 impl Store {
     /// Everything durable is to be settled. States are renewed that stand in the log before the last window; when records
     /// are refused, all of them, so that the whole log before this window can go.
     pub(super) fn begin_window(&mut self) {
-        let upto = self.log_place(self.commit.mark());
+        let awaited = self.awaited_file();
+        let last = awaited.map_or(self.commit.mark(), |first| first.previous().min(self.commit.mark()));
+        let upto = self.log_place(last);
         let is_thorough = self.settling.refused_since;
         let renewed_before = if is_thorough { upto } else { self.settling.former_upto };
         self.settling.gathered_since = 0;
@@ -43,6 +47,7 @@ impl Store {
         self.settling.carries_uncommitted &= self.settling.floor_logged.is_some() || !is_within;
         self.settling.was_thorough = is_thorough;
         self.bound_states();
+        self.plan_files(last);
         // Also what was logged before: memory shows truncations at once, and former logs may go only when they are durable.
         let last_logged = self.pending.newest().unwrap_or(Sequence::ZERO);
         self.settling.window = Some(Window {
@@ -51,6 +56,7 @@ impl Store {
             carried_bytes: 0,
             settled_before: self.counters.settled_bytes,
             is_partial: false,
+            awaits_file: awaited.is_some(),
         });
         self.settling.queue = self
             .partitions()
@@ -73,12 +79,16 @@ impl Store {
             carried_bytes: 0,
             settled_before: self.counters.settled_bytes,
             is_partial: true,
+            awaits_file: false,
         });
     }
 
     /// All states together have to fit a part of the log: of the largest, producers are forgotten until they do.
     fn bound_states(&mut self) {
-        let states_bytes_max = self.config.commit.log_bytes_max / STATES_OF_LOG;
+        // Shared segments have a limit of their own, which a start with fewer shards may exceed. Producers do not pay for that.
+        let extents = self.partitions().flat_map(|partition| partition.segments().extents());
+        let shared_bytes = extents.filter(|extent| extent.shared.is_some()).count() * STATE_SEGMENT_BYTES;
+        let states_bytes_max = self.config.commit.log_bytes_max / STATES_OF_LOG + shared_bytes as u64;
         let mut producers_max = PRODUCERS_MAX;
         loop {
             let states_bytes: usize = self.partitions().map(Partition::state_bytes_max).sum();
@@ -100,6 +110,7 @@ impl Store {
         queue.is_empty()
             && blocked.is_empty()
             && jobs.iter().all(Option::is_none)
+            && !self.sharing.is_working()
             && window.last_logged <= self.commit.mark()
     }
 
@@ -142,7 +153,8 @@ impl Store {
             for number in numbers {
                 let path = log_file_name(generation, log, number);
                 // The first one is smaller than those to come.
-                let spare = (number > 0).then(|| spare_file_name(generation, log, number));
+                let spare = (self.sharing.give_back(number) && number > 0)
+                    .then(|| spare_file_name(generation, log, number));
                 self.removal.promise(sequence, Void::LogFile { path, spare });
             }
             self.settling.floor_logged = Some(sequence);

@@ -28,6 +28,8 @@ pub(super) struct Disk {
     pub(super) has_rotted: bool,
     /// Log files that were made, not used again.
     pub(super) log_files_made: usize,
+    /// Whether it tells how many names a file has, and not always one.
+    pub(super) counts_names: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,6 +57,7 @@ impl Disk {
             bytes_max: usize::MAX,
             has_rotted: false,
             log_files_made: 0,
+            counts_names: true,
         }
     }
 
@@ -66,6 +69,7 @@ impl Disk {
                 let is_on = |other: &FileOperation| match other {
                     FileOperation::Write { file: used, .. }
                     | FileOperation::Read { file: used, .. }
+                    | FileOperation::Allocate { file: used, .. }
                     | FileOperation::Sync { file: used } => used == file,
                     _ => false,
                 };
@@ -142,6 +146,11 @@ impl Disk {
     pub(super) fn put(&mut self, path: &str) {
         self.inodes.push(Inode::default());
         self.names.files.insert(path.to_owned(), self.inodes.len() - 1);
+    }
+
+    /// Somebody else gives a file a further name.
+    pub(super) fn link(&mut self, path: &str, further: &str) {
+        self.names.files.insert(further.to_owned(), self.names.files[path]);
     }
 
     /// A person removes a directory with all that is in it, for certain.
@@ -235,6 +244,26 @@ impl Disk {
                 let before = self.names.files.insert(to, inode);
                 assert_eq!(before, None, "a file is renamed to a name that nothing has");
             }
+            FileOperation::Link { from, to } => {
+                let inode = *self.names.files.get(&from).ok_or(MISSING)?;
+                if self.names.files.contains_key(&to) {
+                    return Err(TAKEN);
+                }
+                self.names.files.insert(to, inode);
+            }
+            FileOperation::Status { path } => {
+                let inode = *self.names.files.get(&path).ok_or(MISSING)?;
+                let links = self.names.files.values().filter(|&&other| other == inode).count() as u32;
+                let links = if self.counts_names { links } else { 1 };
+                return Ok(FileOutcome::Status { links, bytes: self.inodes[inode].bytes.len() as u64 });
+            }
+            FileOperation::Allocate { file, bytes } => {
+                let inode = self.open[&file];
+                if self.used_bytes() - self.inodes[inode].bytes.len() + bytes as usize > self.bytes_max {
+                    return Err(FileError::Full);
+                }
+                self.inodes[inode].bytes.resize(bytes as usize, 0);
+            }
             FileOperation::CreateDirectory { path } => {
                 self.names.directories.insert(path);
             }
@@ -273,6 +302,7 @@ impl Disk {
     }
 
     pub(super) fn used_bytes(&self) -> usize {
-        self.names.files.values().map(|&inode| self.inodes[inode].bytes.len()).sum()
+        let inodes: BTreeSet<usize> = self.names.files.values().copied().collect();
+        inodes.into_iter().map(|inode| self.inodes[inode].bytes.len()).sum()
     }
 }

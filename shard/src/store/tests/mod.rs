@@ -11,6 +11,7 @@ mod node;
 mod purge;
 mod replayed;
 mod scrub;
+mod sharing;
 mod shortage;
 mod stages;
 mod times;
@@ -26,7 +27,8 @@ use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 
 use super::*;
-use crate::effect::FileOperation;
+use crate::effect::{FileOperation, FileToken};
+use crate::event::FileError;
 
 use node::{Node, settle_config, store_config};
 use replayed::SALT;

@@ -19,7 +19,8 @@ use super::history::{End, History, Model};
 use super::replayed::{LOG, SALT, Served, replay};
 use super::tokens::{COMPACTION, INSPECTED_FILES, kind_of, token_of};
 use crate::compaction::Compaction;
-use crate::effect::FileId;
+use crate::effect::{FileId, FileToken};
+use crate::event::{FileError, FileOutcome};
 use crate::inspection::{Inspected, Inspection, InspectionKind, Unsound};
 use crate::store::*;
 
@@ -86,7 +87,7 @@ pub(super) fn settle_config() -> SettleConfig {
         run_batches_max: 4,
         jobs_max: 2,
         bytes_per_second: 256 << 20,
-        bytes_per_byte: 2,
+        ..SettleConfig::within(0, 0)
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ringmain_wal::group::{EntryKind, Generation, LogId, LogSalt, Sequence};
 use ringmain_wal::names::{log_file_name, parse_log_file_name, segment_file_name};
 use ringmain_wal::replay::{LogSource, ReadFailed, Replay, ReplayConfig};
+use ringmain_wal::segment::shared::Table;
 use ringmain_wire::batch::Batches;
 
 use super::disk::Disk;
@@ -56,6 +57,11 @@ pub(super) fn batches(disk: &Disk, partition: &Partition) -> Vec<Bytes> {
     for extent in partition.segments().extents() {
         let path = segment_file_name(partition.id(), extent.name());
         let file = disk.read(&path).unwrap_or_else(|| panic!("{path} is gone"));
+        let gathered = extent.shared.map(|_| {
+            let part = Table::at_end(file).and_then(|table| table.into_part(partition.id(), extent.base));
+            part.unwrap_or_else(|| panic!("{path} has no table")).gather(file)
+        });
+        let file = gathered.as_deref().unwrap_or(file);
         let counted = &file[..file.len().min(extent.bytes as usize)];
         let batches = Batches::new(counted).map_while(Result::ok);
         let within = batches.take_while(|(header, _)| header.base_offset < extent.end);

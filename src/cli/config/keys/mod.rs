@@ -363,6 +363,14 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_auto(text, parse_group_size).map(drop),
     },
     Key {
+        name: "storage.write_once",
+        flag: "--write-once",
+        unit: "true or false",
+        default: "true",
+        what: "whether log files full of large batches stay as segments, instead of being copied",
+        check: |text| parse_bool(text).map(drop),
+    },
+    Key {
         name: "storage.scrub_rate",
         flag: "--scrub-rate",
         unit: "bytes a second",

@@ -138,6 +138,7 @@ const fn kind_name(kind: EntryKind) -> &'static str {
         EntryKind::State => "state",
         EntryKind::CompactedState => "compacted_state",
         EntryKind::TransactionalState => "transactional_state",
+        EntryKind::SharedState => "shared_state",
         EntryKind::Carried => "carried",
         EntryKind::Floor => "floor",
         EntryKind::EpochStart => "epoch_start",

@@ -28,6 +28,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
         created: TimestampMs(1_700_000_000_000),
         max_timestamp: TimestampMs(1_700_000_100_000),
         revision: 0,
+        shared: None,
     };
     let batch = |first: i32| RememberedBatch {
         first: ProducerSequence(first),

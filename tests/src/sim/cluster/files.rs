@@ -45,6 +45,7 @@ enum Kind {
     Read(Read),
     Sync(Inode, Unsynced),
     SyncDirectory(Result<UnsyncedNames, FileError>),
+    Allocate(Inode, u64),
     /// Done when it ends.
     Other(FileOperation),
 }
@@ -81,6 +82,7 @@ impl World {
                 Kind::Sync(inode, found.disk.unsynced(inode))
             }
             FileOperation::SyncDirectory { path } => Kind::SyncDirectory(found.disk.unsynced_names(&path)),
+            FileOperation::Allocate { file, bytes } => Kind::Allocate(inode(files, file)?, bytes),
             FileOperation::Close { file } => {
                 files.remove(&file);
                 Kind::Other(FileOperation::Close { file })
@@ -145,6 +147,9 @@ impl World {
             }),
             Kind::Other(FileOperation::Remove { path }) => disk.remove(&path).map(done),
             Kind::Other(FileOperation::Rename { from, to }) => disk.rename(&from, &to).map(done),
+            Kind::Allocate(inode, bytes) => disk.allocate(inode, bytes).map(done),
+            Kind::Other(FileOperation::Link { from, to }) => disk.link_anew(&from, &to).map(done),
+            Kind::Other(FileOperation::Status { path }) => disk.status(&path),
             Kind::Other(FileOperation::CreateDirectory { path }) => disk.create_directory(&path).map(done),
             Kind::Other(FileOperation::RemoveDirectory { path }) => disk.remove_directory(&path).map(done),
             Kind::Other(_) => Ok(FileOutcome::Done),

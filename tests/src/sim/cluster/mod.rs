@@ -289,6 +289,7 @@ impl World {
     fn of_kind(seed: u64, scenario: Option<&'static Scenario>, grows: bool) -> Self {
         let mut topics = Random::new(seed, 0x70b1_c500_0005);
         let mut plan = Plan::draw(&mut Random::new(seed, 0x91a4_0000_0004), &mut topics);
+        plan.settle.sharing = super::plan::draw_sharing(seed);
         if let Some(scenario) = scenario {
             plan.calm(scenario);
         }

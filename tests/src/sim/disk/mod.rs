@@ -11,12 +11,12 @@ mod rot;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 use ringmain_shard::effect::{OpenMode, WriteSync};
-use ringmain_shard::event::FileError;
+use ringmain_shard::event::{FileError, FileOutcome};
 use ringmain_wal::names::parse_log_file_name;
 
 use self::contents::Contents;
@@ -142,6 +142,36 @@ impl Disk {
         unless(EEXIST, self.names.add_file(second, inode))
     }
 
+    /// The same for a name that nothing has.
+    pub(super) fn link_anew(&mut self, path: &str, second: &str) -> Result<(), FileError> {
+        let inode = self.find(path).ok_or(FileError::Failed(ENOENT))?;
+        if self.full {
+            return Err(FileError::Full);
+        }
+        self.names.add_file(second, inode)
+    }
+
+    /// All paths that lead to a file.
+    pub(super) fn paths_of(&self, inode: Inode) -> Vec<String> {
+        self.names.paths_of(inode)
+    }
+
+    /// How many names a file has, and how many bytes.
+    pub(super) fn status(&self, path: &str) -> Result<FileOutcome, FileError> {
+        let inode = self.find(path).ok_or(FileError::Failed(ENOENT))?;
+        Ok(FileOutcome::Status { links: self.paths_of(inode).len() as u32, bytes: self.file_bytes(inode) })
+    }
+
+    /// Gives a file room; durably once it is synced.
+    pub(super) fn allocate(&mut self, inode: Inode, bytes: u64) -> Result<(), FileError> {
+        if self.full {
+            return Err(FileError::Full);
+        }
+        let end = self.file_bytes(inode);
+        self.write_cached(inode, end, &vec![0; bytes.saturating_sub(end) as usize]);
+        Ok(())
+    }
+
     /// Takes the name of a file away, if there is one; durably once its directory is synced.
     pub(super) fn remove(&mut self, path: &str) -> Result<(), FileError> {
         unless(ENOENT, self.names.remove(path))
@@ -205,9 +235,9 @@ impl Disk {
         Ok(Read { inode, position, length, before })
     }
 
-    /// The name that the file was made under of which a read was taken up.
-    pub(super) fn name_of_read(&self, read: &Read) -> &str {
-        self.files[read.inode.0].name()
+    /// The name that the file was made under of which a read was taken up, and those that it has.
+    pub(super) fn names_of_read(&self, read: &Read) -> BTreeSet<String> {
+        self.paths_of(read.inode).into_iter().chain([self.files[read.inode.0].name().to_owned()]).collect()
     }
 
     /// A read completes. What was written since it was started, or is being written, it may have seen or not, sector by
@@ -399,7 +429,11 @@ impl Disk {
         }
         for _ in 0..16 {
             let path = format!("logs/{}", random.pick(&logs));
-            if let Some(place) = self.flip(self.names.find(&path)?, random) {
+            let inode = self.names.find(&path)?;
+            // What rots in segments is judged by itself.
+            if self.paths_of(inode).len() == 1
+                && let Some(place) = self.flip(inode, random)
+            {
                 return Some((path, place));
             }
         }

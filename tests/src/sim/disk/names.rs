@@ -56,6 +56,21 @@ impl Names {
         }
     }
 
+    /// All paths that lead to a file.
+    pub(super) fn paths_of(&self, inode: Inode) -> Vec<String> {
+        let (mut paths, mut left) = (Vec::new(), vec![(String::new(), 0)]);
+        while let Some((path, place)) = left.pop() {
+            for (name, node) in &self.directories[place].cached {
+                match *node {
+                    Node::File(found) if found == inode => paths.push(format!("{path}{name}")),
+                    Node::File(_) => {}
+                    Node::Directory(below) => left.push((format!("{path}{name}/"), below)),
+                }
+            }
+        }
+        paths
+    }
+
     /// Whether there is a directory of that name.
     pub(super) fn has_directory(&self, path: &str) -> bool {
         self.directory(path).is_some()

@@ -166,6 +166,7 @@ fn a_resumed_index_reads_from_the_start_until_it_knows_better() {
         created: TimestampMs(0),
         max_timestamp: footer.max_timestamp,
         revision: 0,
+        shared: None,
     });
     appended.iter().for_each(|batch| builder.append(&batch.header, batch.position));
     let resumed = builder.index();

@@ -44,6 +44,7 @@ impl Sample {
             created: TimestampMs(0),
             max_timestamp: headers().map(|header| header.max_timestamp).max().unwrap(),
             revision: 0,
+            shared: None,
         };
         let partition = PartitionId::new(TopicId([7; 16]), PartitionIndex(index));
         Self { partition, extent, batches }

@@ -1,0 +1,227 @@
+//! Reads of a segment that [shares its file](ringmain_wal::segment::shared): its pieces are read, and put together as a file of its own
+//! would give them. Logic without IO, for readers, inspections and compactions alike.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use ringmain_wal::block::{BLOCK_BYTES, round_up};
+use ringmain_wal::segment::shared::{Part, Piece, TABLE_BYTES, Table};
+use ringmain_wal::state::SharedFile;
+use ringmain_wire::ids::{Offset, PartitionId};
+
+use crate::effect::{FileId, FileOperation};
+use crate::event::{FileError, FileOutcome};
+
+/// Pieces with no more than this between them are read at once: a further read costs more.
+const GAP_BYTES_MAX: u64 = 16 << 10;
+
+/// What is read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    pub(crate) partition: PartitionId,
+    pub(crate) base: Offset,
+    pub(crate) shared: SharedFile,
+    /// In bytes of the segment.
+    pub(crate) position: u64,
+    pub(crate) length: u32,
+}
+
+/// One read. Its operations may be under way together, or one after the other.
+#[derive(Debug)]
+pub(crate) struct Gathering {
+    wanted: Wanted,
+    /// None while the table is read.
+    part: Option<Arc<Part>>,
+    /// The copy of the table that is read, or was.
+    copy: u64,
+    spans: Vec<Span>,
+    /// So many of them were begun, and have ended.
+    begun: usize,
+    ended: usize,
+    error: Option<FileError>,
+}
+
+/// Whole blocks of the file.
+#[derive(Debug)]
+struct Span {
+    position: u64,
+    length: usize,
+    read: Bytes,
+}
+
+impl Gathering {
+    /// `part` is what an earlier read of the same file has [found](Self::part).
+    pub(crate) fn new(wanted: Wanted, part: Option<Arc<Part>>) -> Self {
+        let mut gathering =
+            Self { wanted, part, copy: 0, spans: Vec::new(), begun: 0, ended: 0, error: None };
+        gathering.plan();
+        if gathering.spans.is_empty() {
+            // There is nothing, and a read ends only with an operation.
+            gathering.part = None;
+            gathering.plan();
+        }
+        gathering
+    }
+
+    /// Where the segment's batches lie, once that is known.
+    pub(crate) fn part(&self) -> Option<Arc<Part>> {
+        self.part.clone()
+    }
+
+    /// The next operation that can begin, and the number that its outcome is [told](Self::handle) with.
+    pub(crate) fn poll(&mut self, file: FileId) -> Option<(usize, FileOperation)> {
+        let Span { position, length, .. } = *self.spans.get(self.begun)?;
+        let length = u32::try_from(length).expect("pieces end below 4 GiB");
+        self.begun += 1;
+        Some((self.begun - 1, FileOperation::Read { file, position, length }))
+    }
+
+    /// An operation has ended. Gives what was read once nothing is under way or left to be done; less where the segment ends.
+    pub(crate) fn handle(
+        &mut self,
+        number: usize,
+        result: Result<FileOutcome, FileError>,
+    ) -> Option<Result<Bytes, FileError>> {
+        self.ended += 1;
+        match result {
+            Ok(FileOutcome::Read(bytes)) => self.spans[number].read = bytes,
+            Ok(other) => unreachable!("a read gave {other:?}"),
+            Err(error) => {
+                self.error = Some(error);
+                self.spans.truncate(self.begun);
+            }
+        }
+        if self.ended < self.spans.len() {
+            return None;
+        }
+        if self.part.is_none() {
+            let Wanted { partition, base, .. } = self.wanted;
+            let table = Table::decode(&self.spans[0].read);
+            self.part = table.and_then(|table| table.into_part(partition, base)).map(Arc::new);
+            let error = self.error.take();
+            if self.part.is_none() && (self.copy > 0 || error.is_some_and(FileError::is_shortage)) {
+                return Some(Err(error.unwrap_or(FileError::Unlisted)));
+            }
+            self.copy += 1;
+            self.plan();
+            return self.spans.is_empty().then(|| Ok(Bytes::new()));
+        }
+        Some(self.error.map_or_else(|| Ok(self.put_together()), Err))
+    }
+
+    fn pieces(&self) -> impl Iterator<Item = Piece> {
+        self.part.iter().flat_map(|part| part.locate(self.wanted.position, self.wanted.length as usize))
+    }
+
+    /// What is read next: a copy of the table, or the pieces.
+    fn plan(&mut self) {
+        let mut spans: Vec<Span> = Vec::new();
+        if self.part.is_none() {
+            let position = u64::from(self.wanted.shared.bytes) + self.copy * TABLE_BYTES as u64;
+            spans.push(Span { position, length: TABLE_BYTES, read: Bytes::new() });
+        }
+        for piece in self.pieces() {
+            let position = u64::from(piece.position - piece.position % BLOCK_BYTES as u32);
+            let length_from = |position: u64| round_up((piece.end() - position) as usize);
+            match spans.last_mut() {
+                Some(last) if position <= last.position + last.length as u64 + GAP_BYTES_MAX => {
+                    last.length = length_from(last.position);
+                }
+                _ => spans.push(Span { position, length: length_from(position), read: Bytes::new() }),
+            }
+        }
+        (self.spans, self.begun, self.ended) = (spans, 0, 0);
+    }
+
+    /// Up to where the file ends, if that is too early.
+    fn put_together(&self) -> Bytes {
+        let mut whole = BytesMut::with_capacity(self.wanted.length as usize);
+        for piece in self.pieces() {
+            let span =
+                &self.spans[self.spans.partition_point(|span| span.position <= piece.position.into()) - 1];
+            let there =
+                span.read.get((u64::from(piece.position) - span.position) as usize..).unwrap_or_default();
+            whole.extend_from_slice(&there[..there.len().min(piece.length as usize)]);
+            if there.len() < piece.length as usize {
+                break;
+            }
+        }
+        whole.freeze()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE_BYTES: usize = 256 << 10;
+
+    /// A file, and the part of it that is read.
+    fn shared() -> (Vec<u8>, Part) {
+        let pieces = [(64, 5_000), (5_064, 70), (12_352, 9_000), (100_000, 30_000), (250_000, 12_144)];
+        let pieces = pieces.map(|(position, length)| Piece { position, length }).to_vec();
+        let part = Part { partition: PartitionId::default(), base: Offset(3), pieces };
+        let mut file: Vec<u8> = (0..FILE_BYTES).map(|place| (place % 251) as u8).collect();
+        file.extend(Table { parts: vec![part.clone()] }.encode().unwrap());
+        (file, part)
+    }
+
+    /// What a read gives whose operations end in the opposite order, and how many there were. Those that touch `bad` fail.
+    fn read(
+        file: &[u8],
+        (position, length): (u64, u32),
+        known: Option<Part>,
+        bad: Option<u64>,
+    ) -> (Result<Bytes, FileError>, usize) {
+        let shared = SharedFile { id: 0, bytes: FILE_BYTES as u32 };
+        let wanted = Wanted { partition: PartitionId::default(), base: Offset(3), shared, position, length };
+        let mut gathering = Gathering::new(wanted, known.map(Arc::new));
+        let (mut under_way, mut operations) = (Vec::new(), 0);
+        loop {
+            under_way.extend(core::iter::from_fn(|| gathering.poll(FileId(0))));
+            let Some((number, FileOperation::Read { position, length, .. })) = under_way.pop() else {
+                panic!("it waits for nothing")
+            };
+            let end = position + u64::from(length);
+            let within = |place: u64| file.len().min(place as usize);
+            let outcome = match bad {
+                Some(bad) if (position..end).contains(&bad) => Err(FileError::Failed(5)),
+                _ => Ok(FileOutcome::Read(file[within(position)..within(end)].to_vec().into())),
+            };
+            operations += 1;
+            if let Some(result) = gathering.handle(number, outcome) {
+                assert!(under_way.is_empty());
+                return (result, operations);
+            }
+        }
+    }
+
+    #[test]
+    fn any_blocks_read_as_those_of_a_file_of_its_own_and_pieces_near_each_other_at_once() {
+        let (file, part) = shared();
+        let whole = part.gather(&file);
+        for (position, length) in
+            (0..16).flat_map(|block| [1, 3, 20].map(|blocks| (block * 4096, blocks * 4096)))
+        {
+            let wanted = &whole[whole.len().min(position)..whole.len().min(position + length)];
+            for known in [None, Some(part.clone())] {
+                assert_eq!(read(&file, (position as u64, length as u32), known, None).0.unwrap(), wanted);
+            }
+        }
+        assert_eq!(read(&file, (0, 1 << 20), None, None).1, 4);
+        assert_eq!(read(&file, (0, 1 << 20), Some(part), None).1, 3);
+    }
+
+    #[test]
+    fn the_second_table_stands_in_for_the_first_and_other_damage_ends_the_read() {
+        let (mut file, part) = shared();
+        let (all, whole) = ((0, 1 << 20), part.gather(&file));
+        assert_eq!(read(&file, all, None, Some(FILE_BYTES as u64)).0.unwrap(), whole);
+        assert_eq!(read(&file, all, None, Some(110_000)).0, Err(FileError::Failed(5)));
+        assert_eq!(read(&file[..110_000], all, Some(part), None).0.unwrap(), whole[..24_070]);
+        file[FILE_BYTES + 20] ^= 1;
+        assert_eq!(read(&file, all, None, None).0.unwrap(), whole);
+        file[FILE_BYTES + TABLE_BYTES + 20] ^= 1;
+        assert_eq!(read(&file, all, None, None).0, Err(FileError::Unlisted));
+    }
+}

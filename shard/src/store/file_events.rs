@@ -1,0 +1,91 @@
+//! The outcome of a file operation goes to the part of the store that asked for it.
+
+use super::Store;
+use super::token::StoreToken;
+use crate::effect::{Effects, FileToken};
+use crate::event::{FileError, FileOutcome};
+use crate::time::Now;
+
+impl Store {
+    /// One of its file operations ended.
+    pub fn handle_file<M>(
+        &mut self,
+        now: Now,
+        token: FileToken,
+        result: Result<FileOutcome, FileError>,
+        effects: &mut Effects<M>,
+    ) {
+        if self.failed {
+            return;
+        }
+        let token = StoreToken::decode(token);
+        self.spare_descriptor(token, &result, effects);
+        match (token, result) {
+            (StoreToken::Group(sequence), Ok(_)) => {
+                self.under_way.handle_written(sequence);
+                self.commit.handle_written(sequence);
+                self.handle_marks(now.mono, effects);
+            }
+            (StoreToken::SyncLog(_), Ok(_)) => {
+                self.under_way.sync = None;
+                self.commit.handle_synced();
+                self.handle_marks(now.mono, effects);
+            }
+            (StoreToken::SyncLog(file), Err(error)) => {
+                self.commit.handle_sync_failed();
+                self.stop(&format!("sync of {} failed: {error}", self.path(file)), effects);
+            }
+            (StoreToken::Group(sequence), Err(FileError::Full)) => {
+                self.under_way.put_off(sequence, now.mono);
+                self.give_room_up(now.mono);
+            }
+            (StoreToken::Group(sequence), Err(error)) => {
+                self.commit.handle_failed(sequence);
+                let file =
+                    self.writing.iter().find(|(writing, _)| *writing == sequence).map(|&(_, file)| file);
+                let path = self.path(file.unwrap_or_default());
+                self.stop(&format!("write of log group {sequence} to {path} failed: {error}"), effects);
+            }
+            (StoreToken::Prepare, result) => {
+                let path = self.preparation.path().to_owned();
+                match self.preparation.handle_step(now.mono, result, effects) {
+                    Ok(Some(file)) => {
+                        self.commit.file_ready(file.number, file.bytes);
+                        if file.number == 0 {
+                            self.config.commit.first_file_bytes = file.bytes;
+                        }
+                        self.counters.log_files_allocated +=
+                            u64::from(self.preparation.is_allocated(file.number));
+                        self.ready = true;
+                    }
+                    Ok(None) if self.preparation.lacks_first_file(now.mono) => self.give_room_up(now.mono),
+                    Ok(None) => self.note_full_disk(),
+                    Err(error) => self.stop(&format!("preparing {path} failed: {error}"), effects),
+                }
+            }
+            (StoreToken::Settle(job), result) => {
+                if let Err(problem) = self.handle_settle_step(now, job, result, effects) {
+                    self.stop(&problem, effects);
+                }
+            }
+            (StoreToken::Listing, result) => {
+                if let Err(problem) = self.handle_listing_step(result) {
+                    self.stop(&problem, effects);
+                }
+            }
+            (StoreToken::Linking(place), result) => {
+                if let Err(problem) = self.handle_linking_step(now, place, result) {
+                    self.stop(&problem, effects);
+                }
+            }
+            (StoreToken::Sparse, result) => self.handle_names_counted(&result),
+            (StoreToken::Read(step), result) => self.handle_read_step(step, result, effects),
+            (StoreToken::Remove, result) => self.handle_removal_step(now.mono, result, effects),
+            (StoreToken::KeptRoom, result) => self.handle_kept_room(now.mono, result, effects),
+            (StoreToken::Tidy, Ok(_)) => {}
+            (StoreToken::Tidy, Err(error)) => {
+                self.stop(&format!("closing a file failed: {error}"), effects);
+            }
+        }
+    }
+}

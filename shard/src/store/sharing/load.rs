@@ -1,0 +1,92 @@
+//! What a log gets at present: small batches or large ones, with pauses or without.
+
+use super::SharingConfig;
+use crate::store::PartitionLimits;
+
+/// It is judged anew each time that one such part of a file was written,
+const PARTS_OF_FILE: u64 = 8;
+/// and after so many groups without a large batch.
+const SMALL_GROUPS_MAX: u32 = 32;
+
+/// The verdict on the last bytes, and the count for the next one.
+#[derive(Debug, Default)]
+pub(super) struct Load {
+    is_bulk: bool,
+    is_busy: bool,
+    bytes: u64,
+    large_bytes: u64,
+    /// Of groups that left while another one was under way.
+    overlapping_bytes: u64,
+    small_groups: u32,
+}
+
+/// What the batches of one group have in common.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Contents {
+    batch_bytes_min: usize,
+    pub(super) has_large: bool,
+    pub(super) lifetime_ms: u64,
+}
+
+impl Contents {
+    pub(super) fn new(config: Option<&SharingConfig>) -> Self {
+        let batch_bytes_min = config.map_or(usize::MAX, |config| config.batch_bytes_min);
+        Self { batch_bytes_min, has_large: false, lifetime_ms: u64::MAX }
+    }
+
+    /// One more batch, of a partition with these limits.
+    pub(in crate::store) fn add(&mut self, bytes: usize, limits: &PartitionLimits) {
+        self.has_large |= bytes >= self.batch_bytes_min;
+        self.lifetime_ms = self.lifetime_ms.min(limits.lifetime_ms());
+    }
+}
+
+impl Load {
+    pub(super) const fn is_bulk(&self) -> bool {
+        self.is_bulk
+    }
+
+    pub(super) const fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// A group of `bytes` has left.
+    pub(super) fn note(
+        &mut self,
+        bytes: u64,
+        large_bytes: u64,
+        overlaps: bool,
+        (config, file_bytes): (&SharingConfig, u64),
+    ) {
+        self.small_groups = if large_bytes == 0 { self.small_groups + 1 } else { 0 };
+        self.bytes += bytes;
+        self.large_bytes += large_bytes;
+        self.overlapping_bytes += if overlaps { bytes } else { 0 };
+        if self.small_groups == SMALL_GROUPS_MAX {
+            *self = Self::default();
+        } else if self.bytes >= file_bytes / PARTS_OF_FILE {
+            let is_bulk = config.is_most(self.large_bytes, self.bytes);
+            *self = Self { is_bulk, is_busy: 2 * self.overlapping_bytes >= self.bytes, ..Self::default() };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_batches_are_noticed_within_a_part_of_a_file_and_their_end_within_a_few_groups() {
+        let (config, mut load) = (SharingConfig::within(1 << 28), Load::default());
+        let mut after = |groups: u32, bytes: u64, large_bytes: u64, overlaps: bool| {
+            (0..groups).for_each(|_| load.note(bytes, large_bytes, overlaps, (&config, 64 << 20)));
+            (load.is_bulk(), load.is_busy())
+        };
+        assert_eq!(after(7, 1 << 20, 1 << 20, false), (false, false));
+        assert_eq!(after(1, 1 << 20, 1 << 20, false), (true, false));
+        assert_eq!(after(8, 1 << 20, 1 << 20, true), (true, true));
+        assert_eq!(after(31, 4096, 0, true), (true, true));
+        assert_eq!(after(1, 4096, 0, true), (false, false));
+        assert_eq!(after(8, 1 << 20, 1 << 19, true), (false, true));
+    }
+}

@@ -1,0 +1,179 @@
+//! Which log files stay, which partitions have a part in them, and what a window leaves alone because its file may stay later.
+//!
+//! All parts of a file are of one topic. So they are let go at about the same time, and deleting a topic gives all its room back, also
+//! on a full disk, where nothing can be copied.
+
+use std::collections::BTreeMap;
+
+use ringmain_wal::group::Sequence;
+use ringmain_wal::segment::shared::{Part, Piece, Table};
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
+
+use super::listing::Listing;
+use super::{LogFile, SharingConfig};
+use crate::partition::Partition;
+use crate::partition::tail::{LogPlace, TailBatch};
+use crate::store::{Resident, Store};
+
+/// Nobody waits for a file in which more partitions have large batches.
+const PARTITIONS_MAX: usize = 256;
+
+/// What a partition is to have of a file.
+#[derive(Debug)]
+pub(super) struct Planned {
+    pub(super) part: Part,
+    /// The offset behind its last record.
+    pub(super) end: Offset,
+}
+
+impl LogFile {
+    /// The topic with the most bytes in large batches, and these.
+    fn main_topic(&self) -> Option<(TopicId, u64)> {
+        let mut topics: Vec<(TopicId, u64)> = Vec::new();
+        for (id, &bytes) in &self.large {
+            match topics.last_mut() {
+                Some((topic, sum)) if *topic == id.topic => *sum += bytes,
+                _ => topics.push((id.topic, bytes)),
+            }
+        }
+        topics.into_iter().max_by_key(|&(_, bytes)| bytes)
+    }
+
+    /// Whether it may come to stay, as far as it is written. Its first groups say little.
+    fn is_promising(&self, config: &SharingConfig, file_bytes: u64) -> bool {
+        let is_most = || self.main_topic().is_some_and(|(_, bytes)| config.is_most(bytes, self.bytes));
+        self.parts.is_none()
+            && self.large.len() <= PARTITIONS_MAX
+            && (self.bytes < file_bytes / 8 || is_most())
+    }
+}
+
+impl Store {
+    /// The first group of a log file that may stay once it is full and all of it is committed. Large batches from there on are not copied
+    /// while there is memory to wait, and log.
+    pub(in crate::store) fn awaited_file(&self) -> Option<Sequence> {
+        let config = self.sharing.config.as_ref().filter(|_| self.sharing.is_bulk())?;
+        let file_bytes = self.config.commit.file_bytes;
+        if !self.settling.can_wait(&self.config.settle, 2 * file_bytes) || !self.has_room_for_parts(config) {
+            return None;
+        }
+        let is_committed = |file: &LogFile| {
+            let last = self.log_place(file.last);
+            let mut partitions = file.large.keys().filter_map(|&id| self.partition(id));
+            partitions.all(|partition| partition.uncommitted_since(last).next().is_none())
+        };
+        let mut files = self.sharing.files.iter().filter(|file| file.is_promising(config, file_bytes));
+        files.find(|file| !self.is_complete(file) || !is_committed(file)).map(|file| file.first)
+    }
+
+    /// Decides what becomes of the log files that end by `upto`, and has the tables written of those that stay.
+    pub(in crate::store) fn plan_files(&mut self, upto: Sequence) {
+        for place in 0..self.sharing.files.len() {
+            let file = &self.sharing.files[place];
+            if file.parts.is_some() || file.last > upto || !self.is_complete(file) {
+                continue;
+            }
+            let mut parts = self.parts_of(file).unwrap_or_default();
+            let table = Table { parts: parts.values().map(|planned| planned.part.clone()).collect() };
+            match (!parts.is_empty()).then(|| table.encode()).flatten() {
+                Some(trailer) => {
+                    let (path, position) = (self.path(file.number), self.config.commit.file_bytes);
+                    self.sharing.listings.push_back(Listing::new(file.number, path, position, trailer));
+                }
+                None => parts.clear(),
+            }
+            self.sharing.files[place].parts = Some(parts);
+        }
+    }
+
+    /// Says up to which of a partition's batches a window copies them. `left_behind` is where
+    /// the window ends if it [waits for a file](Self::awaited_file).
+    pub(in crate::store) fn copies_batch(
+        &self,
+        id: PartitionId,
+        left_behind: Option<LogPlace>,
+    ) -> impl Fn(&TailBatch) -> bool + use<> {
+        let first = self.partition(id).and_then(|partition| partition.unsettled().next());
+        let first = first.map_or(Offset::ZERO, |batch| batch.base_offset);
+        let parts = self.sharing.files.iter().filter_map(|file| file.parts.as_ref()?.get(&id));
+        let next_part = parts.map(|planned| planned.part.base).find(|&base| base > first);
+        let left_behind = left_behind.filter(|upto| {
+            let mut later = self.sharing.files.iter().filter(|file| file.first > upto.sequence);
+            later.any(|file| file.large.contains_key(&id))
+        });
+        move |batch| {
+            Some(batch.base_offset) != next_part && left_behind.is_none_or(|upto| batch.place <= upto)
+        }
+    }
+
+    /// The file in which a partition has a part that begins with its oldest batches from `base` on, and these, if they still are what
+    /// its table says.
+    pub(super) fn part_at(&self, id: PartitionId, base: Offset) -> Option<(u32, Vec<&TailBatch>)> {
+        let partition = self.partition(id)?;
+        self.sharing.files.iter().find_map(|file| {
+            let planned = file.parts.as_ref()?.get(&id).filter(|planned| planned.part.base == base)?;
+            let run = self.run_in(partition, file).take_while(|batch| batch.next_offset <= planned.end);
+            let run: Vec<&TailBatch> = run.collect();
+            let is_same =
+                run.iter().filter_map(|batch| piece_of(batch)).eq(planned.part.pieces.iter().copied());
+            is_same.then_some((file.number, run))
+        })
+    }
+
+    /// Whether a group in a later file is durable: no start cuts this one, or writes any of it again.
+    fn is_complete(&self, file: &LogFile) -> bool {
+        file.last < self.commit.mark()
+    }
+
+    fn has_room_for_parts(&self, config: &SharingConfig) -> bool {
+        self.settling.states_bytes() <= config.states_bytes_max
+    }
+
+    /// What partitions get of a file, if that is enough for it to stay.
+    fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, Planned>> {
+        let config = self.sharing.config.as_ref().filter(|config| self.has_room_for_parts(config))?;
+        let (topic, _) = file.main_topic()?;
+        let parts: BTreeMap<PartitionId, Planned> = file
+            .large
+            .keys()
+            .filter(|id| id.topic == topic)
+            .filter_map(|&id| {
+                let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+                Some((id, self.part_of(here, file, config)?))
+            })
+            .collect();
+        let bytes = parts.values().map(|planned| planned.part.bytes()).sum();
+        config.is_most(bytes, self.config.commit.file_bytes).then_some(parts)
+    }
+
+    fn part_of(&self, here: &Resident, file: &LogFile, config: &SharingConfig) -> Option<Planned> {
+        let Resident { partition, limits, .. } = here;
+        // What else is in the file stays as long as the part does. Compaction would write it anew anyway.
+        let can = limits.lifetime_ms() <= file.lifetime_ms && limits.compaction.is_none();
+        if !can || partition.is_damaged() || partition.id() == PartitionId::METADATA {
+            return None;
+        }
+        let run: Vec<&TailBatch> = self.run_in(partition, file).collect();
+        let pieces = run.iter().filter_map(|batch| piece_of(batch)).collect();
+        let part = Part { partition: partition.id(), base: run.first()?.base_offset, pieces };
+        let bytes_min = config.part_bytes_min.max((run.len() * config.batch_bytes_min) as u64);
+        let end = run.last()?.next_offset;
+        (bytes_min..=limits.segment_bytes).contains(&part.bytes()).then_some(Planned { part, end })
+    }
+
+    /// The batches of a partition that are to be settled and stand in this file, as far as they follow each other.
+    fn run_in<'a>(
+        &self,
+        partition: &'a Partition,
+        file: &LogFile,
+    ) -> impl Iterator<Item = &'a TailBatch> + use<'a> {
+        let (first, last) = (self.log_place(file.first), self.log_place(file.last));
+        let is_there =
+            move |batch: &&TailBatch| (first..=last).contains(&batch.place) && batch.position.is_some();
+        partition.unsettled().skip_while(move |batch| batch.place < first).take_while(is_there)
+    }
+}
+
+fn piece_of(batch: &TailBatch) -> Option<Piece> {
+    Some(Piece { position: batch.position?, length: u32::try_from(batch.bytes.len()).ok()? })
+}

@@ -1,0 +1,167 @@
+//! Finds shared files of which little is needed: partitions have moved away, or let their records go much earlier than the others. What is
+//! left there is written anew by a [compaction](crate::store::compaction) that leaves nothing out, and the file goes.
+//!
+//! A shard counts the bytes of its own partitions. After a start with another number of shards, others have parts of the same files: the
+//! filesystem says how many, and they are taken to be as large.
+
+use core::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_wal::names::{SegmentName, segment_file_name};
+use ringmain_wal::state::{SegmentExtent, SharedFile};
+use ringmain_wire::ids::PartitionId;
+
+use super::SharingConfig;
+use crate::effect::{Effect, Effects, FileOperation};
+use crate::event::{FileError, FileOutcome};
+use crate::partition::Partition;
+use crate::store::Store;
+use crate::store::token::StoreToken;
+use crate::time::Mono;
+
+/// Segments and partitions counted in one turn; those of one partition go together.
+const COUNTED_PER_TURN: usize = 2_000;
+/// Files that are emptied at a time: each gives its room back only when all that is needed of it exists twice.
+const FILES_MAX: usize = 32;
+
+/// The looks for such files, and what they found.
+#[derive(Debug)]
+pub(in crate::store) struct Sparse {
+    /// Also where nothing is shared any more: what was, is still there.
+    config: SharingConfig,
+    /// Shared files may have lost parts since the last look began.
+    is_wanted: bool,
+    due: Option<Mono>,
+    /// The last partition that the look under way has counted.
+    counted: Option<PartitionId>,
+    /// What is needed of each file, so far.
+    needed: BTreeMap<SharedFile, Needed>,
+    /// Found by the last look: the other parts may be about to go.
+    suspects: BTreeSet<SharedFile>,
+    /// Found by the last two; their names are to be counted.
+    uncounted: Vec<(SharedFile, Needed)>,
+    counting: Option<(SharedFile, Needed)>,
+    /// To be emptied.
+    found: BTreeSet<SharedFile>,
+    /// Being emptied.
+    in_hand: BTreeSet<SharedFile>,
+}
+
+/// What the partitions of this shard have in a file.
+#[derive(Clone, Copy, Debug)]
+struct Needed {
+    bytes: u64,
+    names: u64,
+    /// One of them.
+    name: (PartitionId, SegmentName),
+}
+
+impl Sparse {
+    /// `has_shared` says whether a start has found shared segments.
+    pub(in crate::store) fn new(config: Option<SharingConfig>, has_shared: bool) -> Self {
+        Self {
+            config: config.unwrap_or_else(|| SharingConfig::within(0)),
+            is_wanted: has_shared,
+            due: None,
+            counted: None,
+            needed: BTreeMap::new(),
+            suspects: BTreeSet::new(),
+            uncounted: Vec::new(),
+            counting: None,
+            found: BTreeSet::new(),
+            in_hand: BTreeSet::new(),
+        }
+    }
+
+    /// A shared segment goes.
+    pub(in crate::store) const fn want(&mut self) {
+        self.is_wanted = true;
+    }
+
+    /// When there is something to do although nothing happens.
+    pub(in crate::store) const fn deadline(&self) -> Option<Mono> {
+        self.due
+    }
+
+    /// Whether there is anything to be written anew.
+    pub(in crate::store) fn has_found(&self) -> bool {
+        !self.found.is_empty() || !self.in_hand.is_empty()
+    }
+
+    /// Nothing more can be done about the files in hand: the next ones.
+    pub(in crate::store) fn take_next(&mut self) {
+        self.in_hand = core::iter::from_fn(|| self.found.pop_first()).take(FILES_MAX).collect();
+    }
+
+    /// The segments of a partition in the files in hand; none if there are none.
+    pub(in crate::store) fn segments_of(&self, partition: &Partition) -> Option<Vec<SegmentExtent>> {
+        let extents = if self.in_hand.is_empty() { &[] } else { partition.segments().extents() };
+        let is_in_hand =
+            |extent: &&SegmentExtent| extent.shared.is_some_and(|file| self.in_hand.contains(&file));
+        let found: Vec<SegmentExtent> = extents.iter().filter(is_in_hand).copied().collect();
+        (!found.is_empty()).then_some(found)
+    }
+
+    fn end_look(&mut self) {
+        let mut sparse = core::mem::take(&mut self.needed);
+        sparse.retain(|file, needed| self.config.is_little(needed.bytes, file.bytes.into()));
+        let suspects = sparse.keys().copied().collect();
+        let before = core::mem::replace(&mut self.suspects, suspects);
+        self.uncounted = sparse.into_iter().filter(|(file, _)| before.contains(file)).collect();
+        self.is_wanted |= self.uncounted.len() < self.suspects.len();
+        (self.counted, self.due) = (None, None);
+    }
+}
+
+impl Store {
+    /// Goes on with the look for such files, if one is due.
+    pub(in crate::store) fn look_for_sparse<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+        if self.sparse.due.is_some_and(|due| due <= now) {
+            self.count_needed();
+        }
+        let sparse = &mut self.sparse;
+        if sparse.is_wanted && sparse.due.is_none() {
+            sparse.due = Some(now + sparse.config.look_every);
+        }
+        if sparse.counting.is_none()
+            && let Some(next @ (_, Needed { name: (id, name), .. })) = sparse.uncounted.pop()
+        {
+            sparse.counting = Some(next);
+            let operation = FileOperation::Status { path: segment_file_name(id, name) };
+            effects.push(Effect::File { token: StoreToken::Sparse.encode(), operation });
+        }
+    }
+
+    /// The names of a file were counted, or it is gone.
+    pub(in crate::store) fn handle_names_counted(&mut self, result: &Result<FileOutcome, FileError>) {
+        let sparse = &mut self.sparse;
+        let (file, Needed { bytes, names, .. }) = sparse.counting.take().expect("they were asked for");
+        if let Ok(FileOutcome::Status { links, .. }) = *result
+            && sparse.config.is_little(bytes * u64::from(links) / names, file.bytes.into())
+        {
+            sparse.found.insert(file);
+            self.compaction.want(true);
+        }
+    }
+
+    fn count_needed(&mut self) {
+        let sparse = &mut self.sparse;
+        sparse.is_wanted &= sparse.counted.is_some();
+        let (from, mut counted) = (sparse.counted.map_or(Bound::Unbounded, Bound::Excluded), 0);
+        for (&id, slot) in self.slots.range((from, Bound::Unbounded)) {
+            if counted >= COUNTED_PER_TURN {
+                return;
+            }
+            let here = self.residents[slot.0].as_ref().expect("a slot that is named is taken");
+            let extents = here.partition.segments().extents();
+            for (file, extent) in extents.iter().filter_map(|extent| Some((extent.shared?, extent))) {
+                let first = Needed { bytes: 0, names: 0, name: (id, extent.name()) };
+                let needed = sparse.needed.entry(file).or_insert(first);
+                (needed.bytes, needed.names) = (needed.bytes + extent.bytes, needed.names + 1);
+            }
+            counted += 1 + extents.len();
+            sparse.counted = Some(id);
+        }
+        sparse.end_look();
+    }
+}

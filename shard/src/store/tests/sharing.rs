@@ -1,0 +1,258 @@
+//! Log files that stay as segments: through crashes, filesystems without links, retention, and partitions that leave.
+
+use core::time::Duration;
+
+use ringmain_wal::names::is_spare_file_name;
+use ringmain_wal::segment::shared::TABLE_BYTES;
+use ringmain_wal::state::SegmentExtent;
+
+use super::*;
+
+/// That of `store_config`.
+const FILE_BYTES: usize = 32 << 10;
+/// With these a batch fills a group of one block, or nearly.
+const VALUE_BYTES: usize = 3_800;
+
+fn config(percent_min: u64, batch_bytes_min: usize) -> SettleConfig {
+    let look_every = Duration::from_millis(700);
+    let sharing = SharingConfig {
+        batch_bytes_min,
+        part_bytes_min: 1,
+        percent_min,
+        states_bytes_max: 1 << 20,
+        look_every,
+    };
+    SettleConfig { sharing: Some(sharing), ..settle_config() }
+}
+
+/// Of the eight blocks of a file, states take up to four.
+fn node() -> Node {
+    node_with(40)
+}
+
+fn node_with(percent_min: u64) -> Node {
+    let mut node = Node::new(config(percent_min, 2_000), 1);
+    node.scrubs = false;
+    node.rest(0);
+    node
+}
+
+/// A large batch for each of these partitions, so many times, each waited for.
+fn load(node: &mut Node, partitions: &[PartitionId], rounds: usize) {
+    for &id in partitions.iter().cycle().take(rounds * partitions.len()) {
+        node.produce(id, 1, VALUE_BYTES).unwrap();
+        node.rest(0);
+    }
+}
+
+fn two() -> [PartitionId; 2] {
+    [partition_id(0, 0), partition_id(1, 0)]
+}
+
+fn shared(node: &Node, id: PartitionId) -> Vec<SegmentExtent> {
+    let extents = node.store.partition(id).unwrap().segments().extents();
+    extents.iter().filter(|extent| extent.shared.is_some()).copied().collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 100,
+        rng_seed: RngSeed::Fixed(5),
+        failure_persistence: None,
+        max_shrink_iters: 500,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn what_was_acknowledged_is_read_and_found_again_where_log_files_stay(
+        operations in prop::collection::vec(operation(), 1..160),
+        percent_min in 5..40_u64,
+        seed in any::<u64>(),
+    ) {
+        let mut node = Node::new(config(percent_min, 100), seed);
+        let mut incarnations = [0_u8; 5];
+        for operation in operations {
+            perform(&mut node, operation, &mut incarnations);
+        }
+        node.disk.bytes_max = usize::MAX;
+        node.rest(10);
+        node.check_at_rest();
+    }
+}
+
+#[test]
+fn large_batches_stay_in_their_log_files_and_are_read_there_after_a_loss_of_power() {
+    let mut node = node();
+    load(&mut node, &two(), 150);
+    let counters = node.store.counters();
+    assert!(counters.shared_bytes > counters.batch_bytes * 8 / 10, "{counters:?}");
+    assert!(counters.settled_bytes - counters.shared_bytes < 2 * FILE_BYTES as u64, "{counters:?}");
+    assert_eq!(counters.log_files_allocated, 0, "there was time for zeroes");
+    node.check_at_rest();
+    node.crash(true);
+    node.rest(5);
+    node.check_at_rest();
+    assert!(shared(&node, two()[0]).len() > 30);
+}
+
+#[test]
+fn files_that_retention_gives_back_become_log_files_so_that_nothing_else_is_written() {
+    let mut node = node();
+    load(&mut node, &two(), 100);
+    let mut made = Vec::new();
+    for _ in 0..3 {
+        for id in two() {
+            let last = *shared(&node, id).last().unwrap();
+            node.move_log_start(id, last.end);
+        }
+        node.rest(0);
+        let before = node.disk.log_files_made;
+        load(&mut node, &two(), 60);
+        made.push(node.disk.log_files_made - before);
+        node.check_at_rest();
+    }
+    assert!(made.iter().all(|&made| made <= 1), "{made:?} of 15 each time");
+    assert!(node.store.counters().shared_files_reused >= 45);
+    node.pass(61_000);
+    node.rest(0);
+    assert!(!node.disk.paths().any(is_spare_file_name));
+}
+
+#[test]
+fn a_file_that_another_partition_still_needs_is_not_used_again_and_is_copied_when_little_is_left() {
+    let mut node = node();
+    let [small, large] = two();
+    load(&mut node, &[large, large, large, small], 40);
+    assert!(shared(&node, small).len() > 10);
+    node.remove(large);
+    node.rest(0);
+    assert_eq!(node.store.counters().shared_files_reused, 0);
+    let used_bytes = node.disk.used_bytes();
+    node.rest(5);
+    node.pass(61_000);
+    node.rest(0);
+    assert_eq!(shared(&node, small), []);
+    assert!(node.disk.used_bytes() < used_bytes / 3, "{} of {used_bytes}", node.disk.used_bytes());
+    node.check_at_rest();
+}
+
+#[test]
+fn a_file_that_partitions_of_other_shards_need_is_not_copied() {
+    let mut node = node();
+    let [small, large] = two();
+    load(&mut node, &[large, large, large, small], 40);
+    let before = shared(&node, small);
+    for (extent, other) in before.iter().flat_map(|extent| (0..3).map(move |other| (extent, other))) {
+        node.disk
+            .link(&segment_file_name(small, extent.name()), &format!("elsewhere-{}-{other}", extent.base));
+    }
+    node.remove(large);
+    node.rest(5);
+    assert_eq!(shared(&node, small)[..before.len()], before);
+}
+
+#[test]
+fn a_file_of_which_most_is_needed_stays() {
+    let mut node = node();
+    let [small, large] = two();
+    load(&mut node, &[large, large, large, small], 40);
+    let before = shared(&node, large);
+    node.remove(small);
+    node.rest(5);
+    assert_eq!(shared(&node, large)[..before.len()], before);
+}
+
+#[test]
+fn two_topics_share_no_file_and_none_keeps_what_another_wants_gone_earlier() {
+    let mut node = node_with(50);
+    load(&mut node, &[partition_id(0, 0), partition_id(0, 1)], 60);
+    assert_eq!(node.store.counters().shared_bytes, 0);
+    let (mut node, bulk, other) = (node_with(40), partition_id(0, 0), partition_id(0, 1));
+    let mixed = [bulk, bulk, bulk, other];
+    load(&mut node, &mixed, 1);
+    let limits = PartitionLimits { retention_ms: Some(86_400_000), ..PartitionLimits::default() };
+    node.store.set_limits(other, limits);
+    load(&mut node, &mixed, 20);
+    assert_eq!(node.store.counters().shared_bytes, 0);
+    node.store.set_limits(bulk, limits);
+    load(&mut node, &mixed, 20);
+    assert!(!shared(&node, bulk).is_empty() && shared(&node, other).is_empty());
+    node.check_at_rest();
+}
+
+#[test]
+fn where_names_are_not_counted_batches_are_copied_and_that_is_told_once() {
+    let mut node = node();
+    node.disk.counts_names = false;
+    load(&mut node, &two(), 60);
+    let told = core::mem::take(&mut node.faults);
+    assert!(matches!(&told[..], [fault] if fault.problem.contains("written twice")), "{told:?}");
+    assert_eq!(node.store.counters().shared_bytes, 0);
+    assert!(!node.disk.paths().any(|path| path.ends_with(".shared")));
+    node.check_at_rest();
+}
+
+#[test]
+fn whichever_step_is_refused_the_batches_are_copied() {
+    let steps: [fn(&FileOperation) -> bool; 4] = [
+        |operation| matches!(operation, FileOperation::Write { position, .. } if *position == FILE_BYTES as u64),
+        |operation| matches!(operation, FileOperation::Link { .. }),
+        |operation| matches!(operation, FileOperation::Status { .. }),
+        |operation| matches!(operation, FileOperation::Allocate { .. }),
+    ];
+    for (step, is_refused) in steps.into_iter().enumerate() {
+        let (mut node, mut refused) = (node(), 0);
+        for round in 0..60 {
+            for id in two() {
+                let _ = node.produce(id, 1, VALUE_BYTES);
+            }
+            while let Some((_, operation)) = node.disk.under_way().first() {
+                if is_refused(operation) && round < 30 {
+                    refused += 1;
+                    node.fail(0, if step == 3 { FileError::Failed(95) } else { FileError::Full });
+                } else {
+                    node.complete(0);
+                }
+            }
+            node.pass(1);
+        }
+        node.rest(3);
+        node.check_at_rest();
+        assert!(refused > 0 && node.store.counters().shared_bytes > 0, "step {step}");
+    }
+}
+
+#[test]
+fn a_busy_log_gets_files_without_zeroes_and_leaves_them_when_batches_are_small() {
+    let mut node = node();
+    for _ in 0..80 {
+        for id in [two(); 2].concat() {
+            node.produce(id, 1, VALUE_BYTES).unwrap();
+        }
+        node.rest(0);
+    }
+    assert!(node.store.counters().log_files_allocated > 20, "{:?}", node.store.counters());
+    for _ in 0..80 {
+        node.produce(two()[0], 1, 10).unwrap();
+        node.rest(0);
+    }
+    let in_use = node.store.sharing.file_in_use().unwrap();
+    assert!(!node.store.preparation.is_allocated(in_use));
+    node.check_at_rest();
+}
+
+#[test]
+fn one_damaged_table_costs_nothing_and_two_are_told() {
+    let mut node = node();
+    load(&mut node, &two(), 100);
+    let [id, _] = two();
+    let [first, second, ..] = shared(&node, id)[..] else { panic!("few are shared") };
+    node.disk.flip(&segment_file_name(id, first.name()), FILE_BYTES + 40);
+    for copy in 0..2 {
+        node.disk.flip(&segment_file_name(id, second.name()), FILE_BYTES + copy * TABLE_BYTES + 40);
+    }
+    assert!(matches!(node.find_in_segment(id, first.base), Ok(Found::Batches(_))));
+    assert_eq!(node.find_in_segment(id, second.base), Err(Reason::PartitionDamaged));
+    node.pass(0);
+    assert!(node.faults.iter().any(|fault| fault.problem.contains("table")), "{:?}", node.faults);
+}

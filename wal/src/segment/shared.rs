@@ -1,0 +1,243 @@
+//! A log file that stays as it is, as a segment of several partitions: the table behind it says where the batches of each one lie.
+//!
+//! Each of them has a name of its own for the file (a hard link). Its batches, read one after the other, are what a segment of its own
+//! would hold, and all positions in indexes and messages count so.
+//!
+//! The table stands twice behind the log file's last block, [`TABLE_BYTES`] each time. Integers are little endian:
+//!
+//! | field | bytes | field | bytes |
+//! |---|---|---|---|
+//! | `RMSH`, format version | 4 + 4 | parts: topic, index, base offset, pieces | 4 + 32 each and its pieces |
+//! | zeroes, then a CRC-32C of all before | to the end | — a piece: position, length | 8 each |
+
+use bytes::Bytes;
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
+
+use crate::block::aligned_zeroes;
+use crate::layout::{Reader, put_count};
+
+/// Bytes of one copy of the table.
+pub const TABLE_BYTES: usize = 32 << 10;
+/// Bytes by which a log file grows when it is shared.
+pub const TRAILER_BYTES: usize = 2 * TABLE_BYTES;
+
+/// `RMSH`, and format version 1.
+const BEGINNING: [u8; 8] = *b"RMSH\x01\0\0\0";
+const CRC_PLACE: usize = TABLE_BYTES - 4;
+const PART_BYTES: usize = 32;
+const PIECE_BYTES: usize = 8;
+
+/// Which partitions have which bytes of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Table {
+    /// One for each partition.
+    pub parts: Vec<Part>,
+}
+
+/// The batches of one partition in a shared file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// Whose.
+    pub partition: PartitionId,
+    /// Offset of the first record.
+    pub base: Offset,
+    /// Where they lie, in the order of their offsets, which is that in the file.
+    pub pieces: Vec<Piece>,
+}
+
+/// Bytes of a file that follow each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Where they begin.
+    pub position: u32,
+    /// How many they are.
+    pub length: u32,
+}
+
+impl Piece {
+    /// The position behind it.
+    #[must_use]
+    pub const fn end(self) -> u64 {
+        self.position as u64 + self.length as u64
+    }
+}
+
+impl Table {
+    /// Both copies, ready to be written; none where it has too many pieces.
+    #[must_use]
+    pub fn encode(&self) -> Option<Bytes> {
+        let mut out = BEGINNING.to_vec();
+        put_count(&mut out, self.parts.len());
+        for part in &self.parts {
+            out.extend_from_slice(&part.partition.topic.0);
+            out.extend_from_slice(&part.partition.index.0.to_le_bytes());
+            out.extend_from_slice(&part.base.0.to_le_bytes());
+            put_count(&mut out, part.pieces.len());
+            for piece in &part.pieces {
+                out.extend_from_slice(&piece.position.to_le_bytes());
+                out.extend_from_slice(&piece.length.to_le_bytes());
+            }
+        }
+        if out.len() > CRC_PLACE {
+            return None;
+        }
+        let mut trailer = aligned_zeroes(TRAILER_BYTES);
+        trailer[..out.len()].copy_from_slice(&out);
+        let crc = crc32c::crc32c(&trailer[..CRC_PLACE]);
+        trailer[CRC_PLACE..TABLE_BYTES].copy_from_slice(&crc.to_le_bytes());
+        trailer.copy_within(..TABLE_BYTES, TABLE_BYTES);
+        Some(trailer.freeze())
+    }
+
+    /// Whether a table may begin with this block.
+    #[must_use]
+    pub fn begins(block: &[u8]) -> bool {
+        block.starts_with(&BEGINNING)
+    }
+
+    /// The copy that `bytes` begin with; none where it is damaged.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (covered, crc) = bytes.get(..TABLE_BYTES)?.split_at(CRC_PLACE);
+        let fields = covered.strip_prefix(&BEGINNING)?;
+        if crc != crc32c::crc32c(covered).to_le_bytes() {
+            return None;
+        }
+        let parts = Reader::new(fields).list(PART_BYTES, |reader| {
+            let partition = PartitionId::new(TopicId(reader.take()?), PartitionIndex(reader.u32()?));
+            let base = reader.offset()?;
+            let pieces = reader
+                .list(PIECE_BYTES, |reader| Some(Piece { position: reader.u32()?, length: reader.u32()? }))?;
+            let is_in_order = pieces.is_sorted_by(|a, b| a.end() <= u64::from(b.position))
+                && pieces.iter().all(|piece| piece.length > 0 && u32::try_from(piece.end()).is_ok());
+            is_in_order.then_some(Part { partition, base, pieces })
+        })?;
+        Some(Self { parts })
+    }
+
+    /// The first intact copy at the end of a file that is at hand whole, or of its last bytes.
+    #[must_use]
+    pub fn at_end(file: &[u8]) -> Option<Self> {
+        let trailer = &file[file.len().checked_sub(TRAILER_BYTES)?..];
+        trailer.chunks(TABLE_BYTES).find_map(Self::decode)
+    }
+
+    /// The part that is the segment of `partition` which begins at `base`.
+    #[must_use]
+    pub fn into_part(self, partition: PartitionId, base: Offset) -> Option<Part> {
+        self.parts.into_iter().find(|part| (part.partition, part.base) == (partition, base))
+    }
+}
+
+impl Part {
+    /// Bytes of its batches.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.pieces.iter().map(|piece| u64::from(piece.length)).sum()
+    }
+
+    /// Where in the file `length` bytes of the segment lie from `position` on, as far as it has them.
+    pub fn locate(&self, position: u64, length: usize) -> impl Iterator<Item = Piece> {
+        let end = position.saturating_add(length as u64);
+        let mut passed = 0;
+        self.pieces.iter().filter_map(move |piece| {
+            let start = passed;
+            passed += u64::from(piece.length);
+            let (from, to) = (position.max(start), end.min(passed));
+            // Both lie within the piece, whose end has 32 bits.
+            (from < to).then(|| Piece {
+                position: piece.position + (from - start) as u32,
+                length: (to - from) as u32,
+            })
+        })
+    }
+
+    /// Fills `buffer` with the segment from `position` on, as far as it goes, and says how far. `read` does the same with the file.
+    ///
+    /// # Errors
+    /// The first one of `read`.
+    pub fn read<E>(
+        &self,
+        position: u64,
+        buffer: &mut [u8],
+        mut read: impl FnMut(u64, &mut [u8]) -> Result<usize, E>,
+    ) -> Result<usize, E> {
+        let mut filled = 0;
+        for Piece { position, length } in self.locate(position, buffer.len()) {
+            let given = read(position.into(), &mut buffer[filled..filled + length as usize])?;
+            filled += given;
+            if given < length as usize {
+                break;
+            }
+        }
+        Ok(filled)
+    }
+
+    /// All of the segment, out of a file that is at hand whole.
+    #[must_use]
+    pub fn gather(&self, file: &[u8]) -> Vec<u8> {
+        let pieces =
+            self.pieces.iter().map_while(|piece| file.get(piece.position as usize..piece.end() as usize));
+        pieces.collect::<Vec<_>>().concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(index: u32, pieces: &[(u32, u32)]) -> Part {
+        Part {
+            partition: PartitionId::new(TopicId([7; 16]), PartitionIndex(index)),
+            base: Offset(40),
+            pieces: pieces.iter().map(|&(position, length)| Piece { position, length }).collect(),
+        }
+    }
+
+    #[test]
+    fn either_copy_is_enough_and_no_flipped_bit_passes() {
+        let table = Table { parts: vec![part(0, &[(64, 100), (4160, 7)]), part(1, &[(164, 9)])] };
+        let trailer = table.encode().unwrap();
+        assert_eq!(&trailer[..12], b"RMSH\x01\0\0\0\x02\0\0\0");
+        for place in (0..120).chain([9_000, TABLE_BYTES - 1]) {
+            let mut flipped = trailer.to_vec();
+            flipped[place] ^= 4;
+            assert_eq!(Table::decode(&flipped), None, "{place}");
+            assert_eq!(Table::at_end(&flipped).as_ref(), Some(&table));
+            flipped[TABLE_BYTES + place] ^= 4;
+            assert_eq!(Table::at_end(&flipped), None);
+        }
+        assert_eq!(Table::at_end(&trailer[1..]), None);
+        assert_eq!(table.clone().into_part(table.parts[1].partition, Offset(40)), Some(part(1, &[(164, 9)])));
+        assert_eq!(table.clone().into_part(table.parts[1].partition, Offset(41)), None);
+    }
+
+    #[test]
+    fn pieces_that_overlap_are_refused_and_too_many_are_not_written() {
+        for pieces in [&[(64, 100), (163, 1)][..], &[(64, 0)], &[(u32::MAX, 1)]] {
+            assert_eq!(Table::decode(&Table { parts: vec![part(0, pieces)] }.encode().unwrap()), None);
+        }
+        let of = |count: u32| {
+            let pieces: Vec<_> = (0..count).map(|place| (place, 1)).collect();
+            Table { parts: vec![part(0, &pieces)] }.encode()
+        };
+        assert!(of(4_090).is_some() && of(4_091).is_none());
+    }
+
+    #[test]
+    fn any_range_of_a_part_reads_as_that_of_its_pieces_put_together() {
+        let file: Vec<u8> = (0..60).collect();
+        let part = part(0, &[(3, 4), (7, 2), (20, 1), (50, 10)]);
+        let whole = part.gather(&file);
+        assert_eq!((whole.len() as u64, &whole[..8]), (part.bytes(), &[3, 4, 5, 6, 7, 8, 20, 50][..]));
+        for (position, length) in (0..20).flat_map(|position| (0..20).map(move |length| (position, length))) {
+            let mut buffer = vec![0; length];
+            let read = part.read(position as u64, &mut buffer, |at, into| {
+                into.copy_from_slice(&file[at as usize..][..into.len()]);
+                Ok::<_, ()>(into.len())
+            });
+            let wanted = &whole[position.min(whole.len())..(position + length).min(whole.len())];
+            assert_eq!(&buffer[..read.unwrap()], wanted);
+        }
+    }
+}
