@@ -4,11 +4,12 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_shard::replica::status::CopyStatus;
-use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{AskReplicas, Replicas};
 
+use super::relay::Relayed;
 use super::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::{RequestNumber, ShardReport};
@@ -52,12 +53,20 @@ impl ShardHost {
 
     /// Asks all shards of other nodes for the same. Gives how many answers there will be.
     pub(crate) fn ask_replicas(&mut self, number: RequestNumber, topic: TopicId) -> usize {
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return 0 };
+        let Some(links) = &self.links else { return 0 };
+        let shards_of = |node| {
+            // The first one has the metadata.
+            let shards = links.shards(node).map_or(0, |all| if topic == TopicId::METADATA { 1 } else { all });
+            (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
+        };
         let mut asked = 0;
-        for peer in links.connected() {
-            let request = cluster.remote.next_number();
-            if links.send(peer, encode(Kind::AskReplicas, &AskReplicas { request, topic }, [])).is_ok() {
-                let due = cluster.now + ANSWERED_WITHIN;
+        for peer in links.others().flat_map(shards_of).collect::<Vec<_>>() {
+            let Some(cluster) = &mut self.cluster else { break };
+            let (request, due) = (cluster.remote.next_number(), cluster.now + ANSWERED_WITHIN);
+            let frame = encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
+            if self.send_to_any(peer, Some((request, due)), frame)
+                && let Some(cluster) = &mut self.cluster
+            {
                 cluster.remote.insert(request, peer, due, RemoteRequest::Replicas(number));
                 asked += 1;
             }
@@ -78,6 +87,11 @@ impl ShardHost {
     /// Another node has answered.
     pub(super) fn handle_replicas_report(&mut self, frame: &PeerFrame<'_>) {
         let Ok(Replicas { request, partitions }) = frame::decode(frame.body) else { return };
+        self.handle_relayed(request, Relayed::Replicas(partitions));
+    }
+
+    /// The same of a request of this shard.
+    pub(super) fn handle_replicas_told(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
         let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
         if let Some(RemoteRequest::Replicas(number)) = asked {

@@ -101,7 +101,9 @@ impl ShardHost {
                 let has_copy = copies.contains(&self.identity.node);
                 let is_up = |node: NodeId| {
                     let peer = self.counterpart(node, id);
-                    peer.is_some_and(|peer| self.links.as_ref().is_some_and(|links| links.room(peer) > 0))
+                    peer.is_some_and(|peer| {
+                        self.links.as_ref().is_some_and(|links| links.room(links.nearest_to(peer)) > 0)
+                    })
                 };
                 match cluster.leaders.known.get(&id) {
                     Some(&(epoch, leader)) if has_copy || leader.is_some_and(is_up) => (leader, epoch),

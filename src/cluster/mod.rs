@@ -5,7 +5,8 @@
 //! its leader is the controller.
 //!
 //! Reading order: this file (turns), `copies` (what they say, as frames), `founding`, `metadata` (what is decided, on every node),
-//! `remote` (what other nodes were asked), `forwarding` (requests for partitions that another node leads), `echoes` (whether that one hears them), `distant` (records that have
+//! `remote` (what other nodes were asked), `relay` (through another shard),
+//! `forwarding` (requests for partitions that another node leads), `echoes` (whether that one hears them), `distant` (records that have
 //! no copy here), `watermarks` (readers at the end of a copy), `clients` (those that go there themselves), `listing` (those that ask for
 //! all topics), `knowledge` (topics that others may have deleted), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
 //! (what people are told), `room` (what producers are told of full disks), `loss` (most disks are lost), `returned` (one that its cluster has gone
@@ -31,6 +32,7 @@ mod listing;
 mod loss;
 mod metadata;
 mod reasons;
+pub(crate) mod relay;
 pub(crate) mod remote;
 mod returned;
 mod room;
@@ -131,7 +133,7 @@ impl Cluster {
             replicas: Replicas::new(this.node, seed ^ u64::from(this.shard.get()) << 48),
             backlog: BTreeMap::new(),
             leaders: Leaders::default(),
-            remote: RemoteRequests::new(seed),
+            remote: RemoteRequests::new(seed, this.shard),
             forwarded: Forwarded::default(),
             echoes: Echoes::default(),
             distant: RemoteReads::default(),

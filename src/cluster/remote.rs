@@ -6,11 +6,12 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::PartitionId;
+use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use super::distant::Place;
 use super::forwarding::undecided;
+use super::relay::Relayed;
 use crate::groups::host::WaitingForGroup;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};
@@ -42,6 +43,16 @@ pub(crate) enum RemoteRequest {
     Group(WaitingForGroup),
     /// Something about a transaction.
     Transaction(TransactionOrigin),
+    /// One of another shard of this node, which has no connection there.
+    Carried,
+}
+
+/// The lowest bits of a request's number are that of its shard.
+const SHARD_BITS: u32 = u16::BITS;
+
+/// The shard that has made a request.
+pub(super) const fn asker_of(number: u64) -> ShardId {
+    ShardId(number as u16)
 }
 
 /// All that have not ended.
@@ -57,14 +68,13 @@ pub(crate) struct RemoteRequests {
 impl RemoteRequests {
     /// Of the start that `seed` belongs to. Another node may still answer what an earlier start has asked, so each has numbers of
     /// its own.
-    pub(super) fn new(seed: u64) -> Self {
-        // As many lie ahead: they do not begin anew.
-        Self { last: seed >> 1, ..Self::default() }
+    pub(super) fn new(seed: u64, shard: ShardId) -> Self {
+        Self { last: seed << SHARD_BITS | u64::from(shard.get()), ..Self::default() }
     }
 
     /// A number that no other request has.
     pub(crate) fn next_number(&mut self) -> u64 {
-        self.last += 1;
+        self.last = self.last.wrapping_add(1 << SHARD_BITS);
         self.last
     }
 
@@ -199,6 +209,7 @@ impl ShardHost {
                 self.transactions.answer(origin, TransactionErrorCode::NotLeader);
             }
             RemoteRequest::Group(waiting) => self.handle_group_unanswered(waiting),
+            RemoteRequest::Carried => self.carry_back(number, Relayed::Unanswered),
         }
     }
 }
@@ -214,7 +225,7 @@ mod tests {
 
     /// Two requests to each of two nodes, in turns; the later a request is made the sooner it is due.
     fn asked() -> RemoteRequests {
-        let mut requests = RemoteRequests::new(0);
+        let mut requests = RemoteRequests::new(0, ShardId(0));
         for (to, due) in PEERS.into_iter().cycle().zip([40, 30, 20, 10]) {
             let number = requests.next_number();
             requests.insert(number, to, Mono(due), RemoteRequest::Replicas(number));
@@ -225,8 +236,9 @@ mod tests {
     #[test]
     fn an_answer_ends_a_request_of_its_kind_alone() {
         let mut requests = asked();
-        assert!(requests.answer(1, |request| matches!(request, RemoteRequest::Find(..))).is_none());
-        assert!(requests.answer(1, |_| true).is_some() && requests.answer(1, |_| true).is_none());
+        let first = 1 << SHARD_BITS;
+        assert!(requests.answer(first, |request| matches!(request, RemoteRequest::Find(..))).is_none());
+        assert!(requests.answer(first, |_| true).is_some() && requests.answer(first, |_| true).is_none());
         assert_eq!((requests.open.len(), requests.deadline()), (3, Some(Mono(10))));
     }
 
@@ -234,18 +246,19 @@ mod tests {
     fn what_takes_too_long_ends_and_so_does_what_a_lost_node_was_asked() {
         let mut requests = asked();
         let late = requests.take_late(Mono(20));
-        assert_eq!(late.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [4, 3]);
+        assert_eq!(late.iter().map(|(number, _)| *number >> SHARD_BITS).collect::<Vec<_>>(), [4, 3]);
         assert_eq!(requests.take(|to, _| to == PEERS[0]).len(), 1);
         assert_eq!((requests.open.len(), requests.deadline()), (1, Some(Mono(30))));
     }
 
     #[test]
     fn no_start_is_answered_what_another_has_asked() {
-        let mut numbers = [u64::MAX, 3 << 40, 5 << 40].map(|seed| {
-            let mut requests = RemoteRequests::new(seed);
+        let mut numbers = [7 << 40, 3 << 40, 5 << 40].map(|seed| {
+            let mut requests = RemoteRequests::new(seed, ShardId(9));
             [requests.next_number(), requests.next_number(), requests.next_number()]
         });
         numbers.sort_unstable();
         assert!(numbers.windows(2).all(|starts| starts[0][2] < starts[1][0]), "{numbers:?}");
+        assert!(numbers.as_flattened().iter().all(|&number| asker_of(number) == ShardId(9)));
     }
 }

@@ -9,6 +9,7 @@ use ringmain_wire::ids::{ShardId, TimestampMs};
 use super::catalog::Change;
 use super::controller::Decision;
 use crate::cluster::growth::GrowthPost;
+use crate::cluster::relay::RelayPost;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
@@ -47,6 +48,8 @@ pub enum MetadataPost {
     Current,
     /// About nodes that come and go, and partitions that move.
     Growth(GrowthPost),
+    /// For other nodes, or from them.
+    Relay(RelayPost),
     /// The sender has given up the room that is kept for deletions.
     RoomGivenUp,
     /// Who leads partitions of the sender.
@@ -95,6 +98,7 @@ impl ShardHost {
                 MetadataPost::Inherit => self.inherit_partitions(),
                 MetadataPost::Current => self.note_current(),
                 MetadataPost::Growth(line) => self.handle_growth_post(now, from, line, effects),
+                MetadataPost::Relay(line) => self.handle_relay_post(now, line),
                 MetadataPost::RoomGivenUp => self.store.note_room_given_up(now),
                 MetadataPost::Leaders { changes } => self.note_leaders(&changes),
             }

@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(judge(&hello(2, Some(7))), Ok(1));
         assert_eq!(judge(&hello(3, None)), Ok(1));
         assert_eq!(
-            judge(&Hello { version_max: 9, ..hello(2, None) }),
+            judge(&Hello { version_max: VERSION + 1, ..hello(2, None) }),
             Ok(VERSION),
             "the newest that both speak"
         );

@@ -170,15 +170,18 @@ impl Links {
         node.ports.clone_from(&from.ports);
         node.software.clone_from(&from.software);
         let shards = u16::try_from(from.ports.len()).unwrap_or(u16::MAX);
-        let is_gone = |to: &Peer| to.node == from.node && to.shard.get() >= shards.max(1);
+        let is_gone =
+            |to: &Peer| to.node == from.node && (to.shard.get() >= shards.max(1) || !self.is_partner(*to));
         let gone: Vec<Peer> = self.links.keys().filter(|to| is_gone(to)).copied().collect();
         for to in gone {
             if let Some(connection) = self.links.remove(&to).and_then(|link| link.connection()) {
                 self.hang_up(connection, effects);
             }
         }
-        for shard in 0..shards {
-            self.add(Peer { node: from.node, shard: ShardId(shard) }, now);
+        for to in (0..shards).map(|shard| Peer { node: from.node, shard: ShardId(shard) }) {
+            if self.is_partner(to) {
+                self.add(to, now);
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The connections of one shard with the shards of other nodes: logic without IO.
 //!
-//! Must never import: sockets, files, clocks, randomness, threads. [`Links`] keeps a connection to each shard of each peer
+//! Must never import: sockets, files, clocks, randomness, threads. [`Links`] keeps a connection to its `partners` on each peer
 //! node, and dials again whatever happens. Only this shard speaks on those; what the others say comes in on connections of
 //! their own. So frames to one peer arrive in the order in which they were sent, or not at all: a connection that ends loses
 //! what was under way, which is told and left to the protocol above. It also sends what shows that a node is alive; here
@@ -15,6 +15,7 @@ mod hello;
 mod incoming;
 mod link;
 mod members;
+mod partners;
 mod problems;
 mod proof;
 

@@ -238,10 +238,7 @@ impl ShardHost {
         for (leader, partitions) in asked {
             if leader.node != self.identity.node {
                 // Who waits is told after a while that nothing has come of it.
-                let _ = self
-                    .links
-                    .as_mut()
-                    .map(|links| links.send(leader, encode(Kind::GiveWay, &GiveWay { partitions }, [])));
+                self.send_to_any(leader, None, encode(Kind::GiveWay, &GiveWay { partitions }, []));
             } else if leader.shard == self.identity.shard {
                 self.give_way(partitions);
             } else {

@@ -13,6 +13,7 @@ use ringmain_wire::peer::{AskGroup, GroupAnswered};
 use super::Asker;
 use super::ask::{GroupGather, Original};
 use super::list::Reader;
+use crate::cluster::relay::Relayed;
 use crate::cluster::remote::RemoteRequest;
 use crate::groups::{Answer, GroupError, ListGroups, OFFSETS_TOPIC, Request, partition_of};
 use crate::host::ShardHost;
@@ -101,15 +102,16 @@ impl ShardHost {
         original: &Original,
         request: &Request,
     ) -> bool {
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return false };
-        let Original { form, body } = original;
-        let question = cluster.remote.next_number();
-        let ask = AskGroup { request: question, api: form.api(), correlation: form.correlation() };
-        if links.send(peer, encode(Kind::AskGroup, &ask, [body.clone()])).is_err() {
+        let Some(question) = self.cluster.as_mut().map(|cluster| cluster.remote.next_number()) else {
             return false;
-        }
+        };
+        let Original { form, body } = original;
+        let ask = AskGroup { request: question, api: form.api(), correlation: form.correlation() };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
         let due = now.mono + if waits_for_members { MEMBERS_COME_WITHIN } else { ANSWERED_WITHIN };
+        let is_sent =
+            self.send_to_any(peer, Some((question, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
+        let Some(cluster) = self.cluster.as_mut().filter(|_| is_sent) else { return false };
         let otherwise = request.refuse(GroupError::NotCoordinator);
         let waiting = WaitingForGroup { request: number, place, otherwise };
         cluster.remote.insert(question, peer, due, RemoteRequest::Group(waiting));
@@ -159,11 +161,16 @@ impl ShardHost {
     /// Another node has answered.
     pub(crate) fn handle_group_answered(&mut self, frame: &PeerFrame<'_>) {
         let Ok(GroupAnswered { request }) = frame::decode(frame.body) else { return };
+        self.handle_relayed(request, Relayed::Group(frame.keep(frame.payload)));
+    }
+
+    /// The same of a request of this shard.
+    pub(crate) fn handle_group_told(&mut self, request: u64, answer: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
         let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = asked else { return };
-        if matches!(frame::split(frame.payload, u32::MAX), Ok(Some(_))) {
-            self.handle_answer_from_elsewhere(waiting.request, waiting.place, frame.keep(frame.payload));
+        if matches!(frame::split(&answer, u32::MAX), Ok(Some(_))) {
+            self.handle_answer_from_elsewhere(waiting.request, waiting.place, answer);
         } else {
             self.handle_group_unanswered(waiting);
         }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ringmain::groups::GroupSettings;
 use ringmain::peer::PeerAddress;
 use ringmain::serve::{Beside, Driver, LoopbackPorts, ServeOptions, Setup};
 use ringmain::tls::TlsSettings;
@@ -29,6 +30,8 @@ pub(super) struct Cluster {
     directories: Vec<tempfile::TempDir>,
     /// How nodes encrypt, and whose certificates clients of them trust.
     encrypted: Vec<Option<(TlsSettings, PathBuf)>>,
+    /// Of each node.
+    shards: u16,
     _ports: LoopbackPorts,
 }
 
@@ -37,6 +40,18 @@ impl Cluster {
         let mut cluster = Self::of_three();
         cluster.start_all();
         cluster
+    }
+
+    /// The same with so many shards a node.
+    pub(super) fn start_with(shards: u16) -> Self {
+        let mut cluster = Self { shards, ..Self::of_three() };
+        cluster.start_all();
+        cluster
+    }
+
+    /// Where a node listens for native clients.
+    pub(super) fn native(&self, place: usize) -> SocketAddr {
+        self.nodes[place].as_ref().unwrap().native()
     }
 
     /// Before they run.
@@ -50,7 +65,7 @@ impl Cluster {
         let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
         let directories: Vec<_> = (0..3).map(|_| directory()).collect();
         let nodes = vec![None, None, None];
-        Self { peers, nodes, directories, encrypted: vec![None; 3], _ports: ports }
+        Self { peers, nodes, directories, encrypted: vec![None; 3], shards: 2, _ports: ports }
     }
 
     fn start_all(&mut self) {
@@ -69,8 +84,12 @@ impl Cluster {
 
     pub(super) fn start_node(&mut self, place: usize) {
         let peer = &self.peers[place];
-        let small = ServeOptions::small(self.directories[place].path().to_owned(), 2);
+        let small = ServeOptions::small(self.directories[place].path().to_owned(), self.shards);
         let setup = Setup::new(ServeOptions { node: peer.node, ..small });
+        let setup = setup.with_groups(GroupSettings {
+            initial_rebalance_delay: Duration::ZERO,
+            ..GroupSettings::default()
+        });
         let setup = setup.with_driver((place == 2).then_some(Driver::Epoll));
         let setup = match &self.encrypted[place] {
             Some((settings, _)) => setup.with_tls(settings.clone()),

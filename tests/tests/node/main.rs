@@ -11,6 +11,7 @@ mod growth;
 mod http_logins;
 mod members;
 mod openapi;
+mod partners;
 mod peers;
 mod tls;
 mod transactions;

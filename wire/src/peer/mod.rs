@@ -1,6 +1,6 @@
 //! Frames between nodes.
 //!
-//! Every shard keeps a connection of its own to every shard of every other node, and talks on that one only: what node A
+//! Every shard keeps a connection of its own to each shard of other nodes that it has to do with, and talks on that one only: what node A
 //! tells node B goes over A's connection, what B tells A over B's. So a connection begins with [`Hello`] one way and
 //! [`Welcome`] or [`Refusal`] the other way; from then on only its maker speaks, and nothing is answered on it.
 //!
@@ -57,7 +57,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 9;
+pub const VERSION: u16 = 10;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -79,6 +79,9 @@ pub const QUOTAS_VERSION: u16 = 7;
 pub const LAYOUT_VERSION: u16 = 8;
 /// The first that has transactions.
 pub const TRANSACTIONS_VERSION: u16 = 9;
+/// From this version on two shards are connected only if they can have a partition in common, or one is the first of its node. With older
+/// nodes all are.
+pub const FEW_LINKS_VERSION: u16 = 10;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
