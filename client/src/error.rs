@@ -1,6 +1,7 @@
 //! What can go wrong for a user of the client, and who has to act.
 
 use core::fmt;
+use core::time::Duration;
 
 use ringmain_wire::batch::BatchError;
 use ringmain_wire::native::errors::{Blame, ErrorCode, NOT_PERMITTED};
@@ -104,6 +105,13 @@ pub enum ClientError {
         /// Why nobody has said which.
         cause: Box<ClientError>,
     },
+    /// The [circuit breaker](crate::CircuitBreaker) is open: the record was not taken, and is not stored.
+    CircuitOpen {
+        /// When a record may try again; zero while one does.
+        retry_in: Duration,
+        /// The failure that has opened it.
+        cause: Box<ClientError>,
+    },
 }
 
 impl ClientError {
@@ -113,6 +121,7 @@ impl ClientError {
             Self::Connect { .. }
             | Self::ConnectionLost { .. }
             | Self::TimedOut { .. }
+            | Self::CircuitOpen { .. }
             | Self::OrderBroken => Fault::Retriable,
             Self::Tls { problem, .. } => problem.fault(),
             Self::Transaction { code, .. } if code.may_pass() => Fault::Retriable,
@@ -150,6 +159,7 @@ impl ClientError {
                 _ => ErrorCode::InvalidRequest,
             },
             Self::CommitUnknown { .. } => ErrorCode::TimedOut,
+            Self::CircuitOpen { .. } => ErrorCode::OverBudget,
             Self::TimedOut { .. } | Self::ConnectionLost { .. } | Self::OrderBroken => ErrorCode::TimedOut,
             Self::Tls { problem: TlsProblem::HungUp, .. } | Self::Connect { .. } | Self::Closed => {
                 ErrorCode::ShuttingDown
@@ -248,6 +258,12 @@ impl fmt::Display for ClientError {
             Self::Transaction { id, message: Some(message), .. } => write!(out, "transactional id {id:?}: {message}"),
             Self::CommitUnknown { id, cause } => {
                 write!(out, "the transaction of {id:?} may or may not be committed: {cause}")
+            }
+            Self::CircuitOpen { retry_in, cause } if retry_in.is_zero() => {
+                write!(out, "the circuit breaker is open while another record tries; it opened after: {cause}")
+            }
+            Self::CircuitOpen { retry_in, cause } => {
+                write!(out, "the circuit breaker is open for {} ms more; it opened after: {cause}", retry_in.as_millis())
             }
             Self::OrderBroken => {
                 out.write_str("an earlier batch of this partition failed; may or may not have been stored")

@@ -34,6 +34,8 @@ pub(crate) struct FakeBroker {
     pub(crate) freeze_after: Option<u32>,
     /// Leaves produces, and what follows them on their connection, unanswered.
     pub(crate) holds_produces: bool,
+    /// Refuses every hello, as at its limit of connections.
+    pub(crate) has_no_room: bool,
     /// Says of every topic that there is none.
     pub(crate) hides_topics: bool,
     /// Knows nothing of its cluster.
@@ -113,6 +115,7 @@ impl FakeBroker {
             frozen: false,
             freeze_after: None,
             holds_produces: false,
+            has_no_room: false,
             hides_topics: false,
             has_not_joined: false,
             cut_off: None,
@@ -266,6 +269,7 @@ impl FakeBroker {
             return true;
         }
         match api {
+            Api::Hello if self.has_no_room => self.refuse(connection, &header, ErrorCode::OverBudget),
             Api::Hello => {
                 served.greeted = true;
                 let port =

@@ -72,8 +72,8 @@ pub mod scram;
 mod security;
 
 pub use self::core::{
-    Acks, AppendError, ClientConfig, ClientMetrics, ConsumerConfig, Endpoint, Fetched, PartitionEnds,
-    Position, ProduceRecord, ProducerConfig, ProducerIdentity, Record, Topic,
+    Acks, AppendError, CircuitBreaker, CircuitState, ClientConfig, ClientMetrics, ConsumerConfig, Endpoint,
+    Fetched, PartitionEnds, Position, ProduceRecord, ProducerConfig, ProducerIdentity, Record, Topic,
 };
 pub use self::driver::{
     Client, Consumer, Delivered, GroupConfig, GroupConsumer, PendingDelivery, Producer, Rebalance,

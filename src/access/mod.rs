@@ -8,6 +8,7 @@ pub mod quotas;
 pub mod scram;
 pub mod users;
 
+pub(crate) mod seats;
 pub(crate) mod session;
 pub(crate) mod vouching;
 

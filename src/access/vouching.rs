@@ -8,6 +8,9 @@ use ring::hmac;
 /// The topic in which the gateway keeps which requests were carried out. It is the node's own.
 pub(crate) const KEYS_TOPIC: &str = "__idempotency_keys";
 
+/// What the gateway calls itself in its hello. That proves nothing, and only gets it the chance to show its secret.
+pub(crate) const GATEWAY_NAME: &str = concat!("ringmain-http/", env!("CARGO_PKG_VERSION"));
+
 /// Bytes that are drawn at each start, and that only the threads of this process have.
 #[derive(Clone)]
 pub(crate) struct Voucher(Arc<[u8; 32]>);

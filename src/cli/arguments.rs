@@ -21,6 +21,7 @@ use super::generate::GenerateVerb;
 use super::group::GroupVerb;
 use super::login::LoginArguments;
 use super::not_yet::NotYet;
+use super::plan::PlanVerb;
 use super::quota::QuotaVerb;
 use super::serve::ServeArguments;
 use super::time::parse_duration;
@@ -122,11 +123,17 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: ConfigVerb,
     },
-    /// Look into the files of a data directory.
+    /// Look into the files of a data directory, or write a bundle for a bug report.
     #[command(arg_required_else_help = true)]
     Debug {
         #[command(subcommand)]
         verb: DebugVerb,
+    },
+    /// What a load needs of disks and network, and what that costs.
+    #[command(arg_required_else_help = true)]
+    Plan {
+        #[command(subcommand)]
+        verb: PlanVerb,
     },
     /// What on this host costs latency, and changing it.
     #[command(arg_required_else_help = true)]

@@ -95,6 +95,15 @@ impl Failure {
         self
     }
 
+    /// What it says, and what to do about it, for a command that goes on.
+    pub(super) fn words(&self) -> String {
+        match self {
+            Self::StdoutClosed => "nobody reads the output".to_owned(),
+            Self::Reported(Reported { message, hint: Some(hint), .. }) => format!("{message}; {hint}"),
+            Self::Reported(Reported { message, .. }) => message.clone(),
+        }
+    }
+
     /// Says it on stderr and gives the exit code.
     pub(super) fn report(&self, format: Format) -> ExitCode {
         let Self::Reported(told) = self else { return ExitCode::SUCCESS };

@@ -21,6 +21,7 @@ mod not_yet;
 mod number;
 mod output;
 mod password;
+mod plan;
 mod quota;
 mod serve;
 mod session;
@@ -76,6 +77,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Config { verb } => config::run(&verb, output.format),
         Command::Completions(arguments) => completions::run(&arguments),
         Command::Generate { verb } => generate::run(&verb, output.format),
+        Command::Plan { verb } => plan::run(&verb, output.format),
         Command::Tune { verb } => tune::run(&verb, output.format),
         Command::Debug { verb } => debug::run(verb, output.format),
         Command::NotYet(_) => unreachable!("told above"),

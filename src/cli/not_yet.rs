@@ -5,7 +5,6 @@ use std::ffi::OsString;
 use clap::{Args, Subcommand};
 
 use super::arguments::Command;
-use super::debug::DebugVerb;
 use super::topic::TopicVerb;
 
 /// Nouns of later versions.
@@ -15,8 +14,6 @@ pub(super) enum NotYet {
     Mirror(Ignored),
     #[command(hide = true)]
     Dr(Ignored),
-    #[command(hide = true)]
-    Plan(Ignored),
 }
 
 /// Whatever follows.
@@ -32,13 +29,12 @@ pub(super) fn find(command: &Command) -> Option<String> {
     let name = match command {
         Command::NotYet(noun) => noun.name(),
         Command::Topic { verb: TopicVerb::Undelete(_) } => "topic undelete",
-
-        Command::Debug { verb: DebugVerb::Bundle(_) } => "debug bundle",
         Command::Serve(_)
         | Command::Demo(_)
         | Command::Config { .. }
         | Command::Completions(_)
         | Command::Generate { .. }
+        | Command::Plan { .. }
         | Command::Tune { .. }
         | Command::Topic { .. }
         | Command::Cluster { .. }
@@ -58,7 +54,6 @@ impl NotYet {
         match self {
             Self::Mirror(_) => "mirror",
             Self::Dr(_) => "dr",
-            Self::Plan(_) => "plan",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `ringmain serve`.
 
 mod cluster;
+mod connections;
 mod groups;
 mod listeners;
 mod logins;
@@ -134,6 +135,8 @@ pub(super) struct ServeArguments {
     tls: TlsArguments,
     #[command(flatten)]
     logins: LoginArguments,
+    #[command(flatten)]
+    connections: connections::ConnectionArguments,
     /// Let the kernel choose the core of each shard.
     #[arg(long)]
     no_pin: bool,
@@ -177,6 +180,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     }
     setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
+    setup = connections::limit(setup, &values)?;
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
@@ -276,6 +280,7 @@ impl ServeArguments {
             .chain(self.groups.flags())
             .chain(self.tls.flags())
             .chain(self.logins.flags())
+            .chain(self.connections.flags())
             .filter_map(|(name, text)| Some((name, text.clone()?)));
         given.chain(self.no_pin.then(|| ("node.pin", false.to_string()))).collect()
     }

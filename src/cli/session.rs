@@ -8,7 +8,7 @@ use std::pin::{Pin, pin};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ringmain_client::{Client, ClientConfig, ClientError, ErrorCode};
+use ringmain_client::{Client, ClientConfig, ClientError, ErrorCode, Security};
 use rustix::io::Errno;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -31,9 +31,20 @@ pub(super) fn with_client<T>(
     arguments: &BrokerArguments,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    with_connected(connect(arguments), work)
+}
+
+/// The same for a command that connects in its own way.
+///
+/// # Errors
+/// Those of `connecting` and of `work`.
+pub(super) fn with_connected<T>(
+    connecting: impl Future<Output = Result<Client, Failure>>,
+    work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let carrier = Carrier::start()?;
     let mut work = pin!(async {
-        let client = connect(arguments).await?;
+        let client = connecting.await?;
         work(client).await
     });
     // Apart from its type, or else what the runtime does is compiled for each command.
@@ -108,16 +119,23 @@ pub(super) fn check_descriptors() -> Result<(), Failure> {
 }
 
 pub(super) async fn connect(arguments: &BrokerArguments) -> Result<Client, Failure> {
-    let timeout = arguments.timeout.unwrap_or(TIMEOUT_DEFAULT);
+    connect_to(&arguments.broker, arguments.security()?, arguments.timeout.unwrap_or(TIMEOUT_DEFAULT)).await
+}
+
+pub(super) async fn connect_to(
+    brokers: &str,
+    security: Security,
+    timeout: Duration,
+) -> Result<Client, Failure> {
     let config = ClientConfig {
         client_name: concat!("ringmain-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
         connect_timeout: timeout.min(CONNECT_TIMEOUT_MAX),
         request_timeout: timeout.min(TIMEOUT_DEFAULT),
         ..ClientConfig::default()
     };
-    let connecting = Client::connect_with(&arguments.broker, config, arguments.security()?);
+    let connecting = Client::connect_with(brokers, config, security);
     let connected = tokio::time::timeout(timeout, connecting).await;
-    let waited_for = || format!("a connection to {}", arguments.broker);
+    let waited_for = || format!("a connection to {brokers}");
     Ok(connected.unwrap_or_else(|_| Err(ClientError::TimedOut { waited_for: waited_for() }))?)
 }
 

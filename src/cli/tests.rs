@@ -206,13 +206,8 @@ fn help_and_version_are_no_failures() {
 
 #[test]
 fn what_a_later_version_understands_is_named() {
-    let lines = [
-        ("mirror x --y z", "`mirror`"),
-        ("dr drill", "`dr`"),
-        ("plan capacity", "`plan`"),
-        ("debug bundle", "`debug bundle`"),
-        ("topic undelete orders", "`topic undelete`"),
-    ];
+    let lines =
+        [("mirror x --y z", "`mirror`"), ("dr drill", "`dr`"), ("topic undelete orders", "`topic undelete`")];
     for (line, name) in lines {
         match parse(line) {
             Ok(parsed) => assert_eq!(not_yet::find(&parsed.command).as_deref(), Some(name), "{line}"),

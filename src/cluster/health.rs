@@ -185,6 +185,11 @@ impl ShardHost {
         self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.under_replicated(&self.store))
     }
 
+    /// How often a copy of a partition that is led here has left the in-sync set.
+    pub(crate) fn copies_left_sync(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.copies_left_sync())
+    }
+
     /// Partitions led elsewhere of which this node lacks records, the metadata among them.
     pub(crate) fn catching_up(&self) -> u64 {
         let Some(cluster) = &self.cluster else { return 0 };

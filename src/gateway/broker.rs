@@ -6,6 +6,8 @@ use std::time::Duration;
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use tokio::sync::OnceCell;
 
+use crate::access::vouching::GATEWAY_NAME;
+
 /// How long a question to the broker may take.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How long a group may be without a coordinator before whoever asks is told so: longer than an election takes.
@@ -33,7 +35,7 @@ impl Broker {
     pub(super) async fn client(&self) -> Result<&Client, ClientError> {
         let connect = async || {
             let config = ClientConfig {
-                client_name: concat!("ringmain-http/", env!("CARGO_PKG_VERSION")).to_owned(),
+                client_name: GATEWAY_NAME.to_owned(),
                 request_timeout: ANSWER_WITHIN,
                 ..ClientConfig::default()
             };

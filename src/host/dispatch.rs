@@ -10,6 +10,7 @@ use super::connection::{Connection, Protocol};
 use super::lifecycle::Life;
 use super::mail::Mail;
 use super::requester::Requester;
+use super::seating::Placed;
 
 /// Whether the next frame may be looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +32,12 @@ impl ShardHost {
         let id = client.connection;
         if self.life == Life::Serving
             && let Some(wait) = self.admit_connection(now, &client)
+            && let placed @ (Placed::Seated | Placed::Unseated) = self.seat(now, &client, effects)
         {
             let frame_bytes_max = protocol.frame_bytes_max(self.identity.frame_bytes_max);
             let is_stranger = self.login_desk.meet(now, &mut client);
             let mut connection = Connection::new(client, protocol, frame_bytes_max);
-            if is_stranger {
+            if is_stranger || placed == Placed::Unseated {
                 connection.demand_login();
             }
             self.connections.insert(id, connection);

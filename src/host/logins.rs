@@ -15,6 +15,7 @@ use super::connection::{Connection, Phase, Protocol};
 use super::mail::Mail;
 use super::reply::{Form, Reply};
 use super::requester::Requester;
+use super::seating::Seating;
 use crate::access::login::{Demand, Login, Logins, PasswordCheck, Step, Way};
 use crate::access::scram::Refusal;
 use crate::access::session::Session;
@@ -32,6 +33,8 @@ const REPEAT_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct LoginDesk {
     pub(crate) logins: Logins,
+    /// For whom there is room at all.
+    pub(crate) seating: Seating,
     /// Connections whose clients have to log in, and by when.
     expected: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose clients were refused, and when they end.
@@ -75,7 +78,7 @@ impl LoginDesk {
     /// When somebody has had time enough to log in, or to hear that he may not.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let fronts = [self.expected.front(), self.dismissed.front()];
-        fronts.into_iter().flatten().map(|(due, _)| *due).min()
+        fronts.into_iter().flatten().map(|(due, _)| *due).chain(self.seating.deadline()).min()
     }
 
     fn begin_check(&mut self, pending: Check, check: PasswordCheck, effects: &mut Effects<Mail>) {
@@ -129,6 +132,7 @@ impl ShardHost {
 
     /// Connections end whose clients have to log in and do not, or could not.
     pub(crate) fn cut_off_strangers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.cut_off_unseated(now, effects);
         while let Some((_, id)) = self.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
             self.touched.push(id);
         }
@@ -142,6 +146,23 @@ impl ShardHost {
                 connection.abort(effects);
             }
         }
+    }
+
+    /// Ends the connection with a seat that has had most time to log in, and frees that seat at once. Whether there is one.
+    pub(super) fn unseat_oldest_stranger(&mut self, effects: &mut Effects<Mail>) -> bool {
+        let LoginDesk { expected, seating, .. } = &mut self.login_desk;
+        for (place, &(_, id)) in expected.iter().enumerate() {
+            if let Some(connection) = self.connections.get_mut(&id)
+                && matches!(connection.phase(), Phase::Greeting | Phase::LoggingIn)
+                && seating.vacate(id)
+            {
+                tracing::debug!(?id, "cut off: its client has not logged in, and the node is full");
+                connection.abort(effects);
+                expected.remove(place);
+                return true;
+            }
+        }
+        false
     }
 
     /// A client is refused because it has not logged in: many only tell their people that time is over.

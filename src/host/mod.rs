@@ -31,6 +31,7 @@ pub(crate) mod protocol;
 pub(crate) mod reply;
 pub(crate) mod requester;
 pub(crate) mod requests;
+pub(crate) mod seating;
 pub(crate) mod slow_clients;
 pub(crate) mod stages;
 pub(crate) mod stats;
@@ -420,6 +421,7 @@ impl ShardHost {
 
     fn handle_closed(&mut self, id: ConnectionId, unsent: Vec<Bytes>, effects: &mut Effects<Mail>) {
         let Some(mut connection) = self.connections.remove(&id) else { return };
+        self.login_desk.seating.handle_closed(id);
         self.frame_room.give_back(id);
         self.congestion.forget(id);
         self.portions.forget(id);

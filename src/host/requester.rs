@@ -28,6 +28,11 @@ impl Requester {
         self.ends.map(|ends| ends.remote.ip().to_canonical())
     }
 
+    /// Whether it runs on the host of this broker, as the gateway does.
+    pub(crate) fn is_of_this_host(&self) -> bool {
+        self.address().is_some_and(|address| address.is_loopback() || self.dialled() == Some(address))
+    }
+
     /// The certificate that it has shown, in DER.
     pub(crate) fn certificate(&self) -> Option<&[u8]> {
         self.encryption.as_ref()?.certificates.first().map(AsRef::as_ref)

@@ -267,6 +267,7 @@ impl ShardHost {
             ("inspections_held_up", u64::from(self.store.is_upkeep_held_up())),
             ("partitions_without_leader", self.leaderless()),
             ("partitions_under_replicated", self.under_replicated()),
+            ("copies_left_sync_total", self.copies_left_sync()),
             ("partitions_catching_up", self.catching_up()),
             ("partitions_moving", self.moving_here()),
             ("moved_bytes_total", self.moved_bytes()),
@@ -306,8 +307,12 @@ impl ShardHost {
         let counters = counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value });
         // Behind those that all shards have.
         counters
+            .chain(self.connection_counters())
+            .chain(self.room_counter())
             .chain(self.encryption_counters())
             .chain(self.login_counters())
+            .chain(self.kafka.disk.counters(self.identity.shard))
+            .chain(self.seat_counters())
             .chain(self.nodes_behind().into_iter().map(counter_of))
             .chain(self.level_held_back())
             .collect()

@@ -146,7 +146,7 @@ impl ShardHost {
     pub(crate) fn admit_connection(&mut self, now: Mono, from: &Requester) -> Option<Duration> {
         let Some(address) = from.address().filter(|_| self.has_quotas()) else { return Some(Duration::ZERO) };
         // The gateway comes that way, for everybody.
-        if from.listener == Listener::Native && (address.is_loopback() || from.dialled() == Some(address)) {
+        if from.listener == Listener::Native && from.is_of_this_host() {
             return Some(Duration::ZERO);
         }
         let Some(quota) = self.catalog.quotas().of_address(address) else { return Some(Duration::ZERO) };

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::messages::Counter;
+
 /// Both in bytes, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskRoom(Arc<[AtomicU64; 2]>);
@@ -13,6 +16,15 @@ impl DiskRoom {
         let [total, free] = &*self.0;
         total.store(total_bytes, Ordering::Relaxed);
         free.store(free_bytes, Ordering::Relaxed);
+    }
+
+    /// The same among the numbers of the first shard, so that a sum over all shards is right; none where nobody has looked yet.
+    pub(crate) fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
+        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        let is_told = shard == ShardId(0) && total > 0;
+        let counters =
+            [("disk_bytes", total), ("disk_free_bytes", free)].into_iter().filter(move |_| is_told);
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
     /// The same as Kafka tells it: -1 where nobody has looked yet.

@@ -8,6 +8,7 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{FIRST_BYTES, Frame, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
 
+use crate::access::vouching::GATEWAY_NAME;
 use crate::host::ShardHost;
 use crate::host::connection::{Connection, Phase};
 use crate::host::dispatch::Flow;
@@ -38,7 +39,21 @@ impl ShardHost {
         true
     }
 
-    pub(super) fn native_hello(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+    /// Tells a client whose connection is one too many which limit that is, and closes it. Whether it is.
+    pub(super) fn turn_unseated_away(&mut self, now: Now, from: &Requester, frame: &Frame<'_>) -> bool {
+        let Some(full) = self.login_desk.seating.turn_away(now.mono, from) else { return false };
+        self.refuse(
+            from,
+            frame.header.api,
+            frame.header.correlation,
+            ErrorCode::OverBudget,
+            &full.to_string(),
+        );
+        self.connections.entry(from.connection).and_modify(Connection::close);
+        true
+    }
+
+    pub(super) fn native_hello(&mut self, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
         let Some(request) = self.decode::<HelloRequest>(from, frame) else { return Flow::Next };
         let HelloRequest { version_min, version_max, client_name, client_version } = request;
         if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {
@@ -55,6 +70,10 @@ impl ShardHost {
             let correlation = frame.header.correlation;
             self.refuse(from, frame.header.api, correlation, ErrorCode::Unsupported, problem);
             self.connections.entry(from.connection).and_modify(Connection::close);
+            return Flow::Next;
+        }
+        let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
+        if !may_be_gateway && self.turn_unseated_away(now, from, frame) {
             return Flow::Next;
         }
         let response = HelloResponse {

@@ -129,7 +129,11 @@ impl ShardHost {
             self.connections.entry(from.connection).and_modify(Connection::close);
             return Flow::Next;
         }
-        if self.is_stranger(from) && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
+        let is_stranger = self.is_stranger(from);
+        if is_stranger && api != Some(Api::Vouch) && self.turn_unseated_away(now, from, frame) {
+            return Flow::Next;
+        }
+        if is_stranger && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
             self.tell_nameless(now.mono, from);
             let problem = "this broker serves nobody who has not logged in; give a user with --user and --password-file";
             self.refuse(from, header.api, header.correlation, ErrorCode::Unsupported, problem);
@@ -157,7 +161,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         match api {
-            Some(Api::Hello) => self.native_hello(from, frame),
+            Some(Api::Hello) => self.native_hello(now, from, frame),
             Some(Api::Produce | Api::ProduceToLeader) => self.native_produce(now, from, frame, effects),
             Some(Api::Fetch) => self.native_fetch(now.mono, from, frame, effects),
             Some(Api::ListOffsets) => self.native_list_offsets(from, frame, effects),

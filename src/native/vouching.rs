@@ -51,6 +51,7 @@ impl ShardHost {
             Ok((address, user, session)) => {
                 let connection = self.connections.entry(from.connection);
                 connection.and_modify(|connection| connection.vouch(address, user, session));
+                self.login_desk.seating.handle_vouched(from.connection);
                 self.reply(from, frame, &())
             }
             Err((code, problem)) => {

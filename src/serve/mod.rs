@@ -43,6 +43,7 @@ use tokio::sync::oneshot;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
+use crate::access::seats::Seats;
 use crate::access::vouching::Voucher;
 use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
@@ -269,6 +270,11 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let membership = Membership::of(setup, arrival, &booted, &mut ports, tls.as_deref())?;
     let files = FileShare::of(descriptors, options.shards, membership.peers);
     files.tell_if_low(descriptors);
+    let room = files.connections_max as u64 * u64::from(options.shards);
+    if let Some(limit) = setup.connection_limits.of_node.filter(|limit| u64::from(limit.get()) > room) {
+        warn!("listen.connections_max is {limit}, but the shards have room for {room} connections");
+    }
+    let seats = Arc::new(Seats::new(setup.connection_limits, room, seed));
     let addresses = ports.addresses;
     let http = ports.http.as_ref().map(Port::address);
     let needs_tls = tls.as_ref().is_some_and(|tls| tls.is_required());
@@ -348,6 +354,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             driver: driver.clone(),
             direct_io,
             files,
+            seats: Arc::clone(&seats),
             last_seen,
             core: cores[usize::from(number)],
             spin: options.spin,

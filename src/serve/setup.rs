@@ -8,6 +8,7 @@ use ringmain_shard::replica::CATCH_UP_RATE_DEFAULT;
 
 use crate::access::certificates::UserRules;
 use crate::access::login::Demand;
+use crate::access::seats::ConnectionLimits;
 use crate::groups::GroupSettings;
 use crate::kafka::KafkaSettings;
 use crate::peer::{PeerAddress, host_of};
@@ -36,6 +37,7 @@ pub struct Setup {
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
+    pub(super) connection_limits: ConnectionLimits,
     /// Its number is the one that its data directory has, or that a cluster gives it.
     pub(super) takes_any_id: bool,
 }
@@ -100,6 +102,7 @@ impl Setup {
             user_rules: None,
             kafka_tls: None,
             rack: None,
+            connection_limits: ConnectionLimits { of_node: None, of_address: None },
             takes_any_id: false,
         }
     }
@@ -198,6 +201,13 @@ impl Setup {
     #[must_use]
     pub fn with_http_rate(self, per_second: NonZeroU32) -> Self {
         Self { http: self.http.map(|http| HttpSetup { rate: Some(per_second), ..http }), ..self }
+    }
+
+    /// The same; native and Kafka clients may have so many connections in all, and so many from one address. Other nodes and HTTP are
+    /// not counted.
+    #[must_use]
+    pub fn with_connection_limits(self, of_node: Option<NonZeroU32>, of_address: Option<NonZeroU32>) -> Self {
+        Self { connection_limits: ConnectionLimits { of_node, of_address }, ..self }
     }
 
     /// The same, serving Kafka clients at `address`.

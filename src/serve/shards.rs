@@ -20,6 +20,7 @@ use super::driver::Choice;
 use super::membership::Among;
 use super::{Driver, ServeError};
 use crate::access::login::Logins;
+use crate::access::seats::Seats;
 use crate::boot::BootError;
 use crate::cluster::growth::DISK_LOST;
 use crate::groups::GroupSettings;
@@ -57,6 +58,8 @@ pub(super) struct Shard {
     pub(super) driver: Choice,
     pub(super) direct_io: bool,
     pub(super) files: FileShare,
+    /// Where all shards count their clients.
+    pub(super) seats: Arc<Seats>,
     /// When the broker wrote last before this start.
     pub(super) last_seen: Option<TimestampMs>,
     pub(super) core: Option<usize>,
@@ -184,6 +187,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         driver,
         direct_io,
         files: FileShare { connections_max, segment_files_max },
+        seats,
         last_seen,
         core,
         spin,
@@ -219,6 +223,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         let mut host = ShardHost::new(host).with_kafka(kafka).with_logins(logins);
         host.set_segment_files_max(segment_files_max);
         host.set_client_ports(client_ports);
+        host.set_seats(seats, connections_max);
         host.set_driver(driver.runs_on());
         host.set_encryption(told);
         if keeps_room {

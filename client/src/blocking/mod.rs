@@ -98,6 +98,12 @@ impl Client {
         Self { client: self.client.through_one_node(), carrier: self.carrier }
     }
 
+    /// See [`driver::Client::with_circuit_breaker`].
+    #[must_use]
+    pub fn with_circuit_breaker(self, breaker: crate::CircuitBreaker) -> Self {
+        Self { client: self.client.with_circuit_breaker(breaker), carrier: self.carrier }
+    }
+
     /// See [`driver::Client::producer`].
     pub fn producer(&self, config: ProducerConfig) -> Producer {
         Producer { producer: self.client.producer(config), carrier: Arc::clone(&self.carrier) }

@@ -1,9 +1,12 @@
 //! What a client has done, and what it holds now.
 
-use super::producer::ProduceCommand;
-use super::{ClientCore, Delivery, Fetched};
+use core::time::Duration;
 
-/// Counters of one client since it began, over all its producers and consumers, and two gauges.
+use super::producer::ProduceCommand;
+use super::{CircuitState, ClientCore, Delivery, Fetched};
+
+/// Counters of one client since it began, over all its producers and consumers, and some gauges. [`ClientMetrics::named_since`] makes
+/// rates and averages of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientMetrics {
@@ -31,14 +34,48 @@ pub struct ClientMetrics {
     pub connections: u64,
     /// Gauge: memory taken by records without an outcome, in bytes.
     pub buffered_bytes: u64,
+    /// Gauge: what all producers may buffer beyond that, in bytes.
+    pub buffer_available_bytes: u64,
+    /// Gauge: the largest [lag](super::Position::lag) of a partition that is read.
+    pub records_lag_max: u64,
+    /// Connections that were established and have ended, for whatever reason.
+    pub connections_closed: u64,
+    /// Connections for which a broker had no room; they count as failed, too.
+    pub connections_refused: u64,
+    /// Requests with batches that were answered.
+    pub produces_answered: u64,
+    /// How long those answers took, added up.
+    pub produce_time: Duration,
+    /// Fetches that were answered.
+    pub fetches_answered: u64,
+    /// How long those answers took, added up, with the wait for records.
+    pub fetch_time: Duration,
+    /// Commits of offsets that were answered.
+    pub commits_answered: u64,
+    /// How long those answers took, added up.
+    pub commit_time: Duration,
+    /// Gauge: how the circuit breaker stands.
+    pub circuit: CircuitState,
+    /// How often it has opened.
+    pub circuit_opened: u64,
+    /// Records that it has refused.
+    pub records_rejected: u64,
 }
 
 impl ClientCore {
     /// What the client has done so far, and what it holds now.
     pub fn metrics(&self) -> ClientMetrics {
         let buffered: usize = self.producers.values().map(super::Producer::buffered_bytes).sum();
+        let available = self.producers.values().map(|producer| producer.available_bytes() as u64);
+        let connections = self.links.established() as u64;
         ClientMetrics {
-            connections: self.links.established() as u64,
+            connections,
+            connections_closed: self.metrics.connections_established.saturating_sub(connections),
+            buffer_available_bytes: available.fold(0, u64::saturating_add),
+            records_lag_max: self.consumers.values().filter_map(super::Consumer::lag_max).max().unwrap_or(0),
+            circuit: self.breaker.state(),
+            circuit_opened: self.breaker.opened,
+            records_rejected: self.breaker.rejected,
             buffered_bytes: buffered as u64,
             ..self.metrics
         }

@@ -9,7 +9,9 @@
 //! 3. wait for something to hand to a `handle_*` method, a command, or [`ClientCore::deadline`].
 
 mod addresses;
+mod appending;
 mod backoff;
+mod breaker;
 mod cluster;
 mod connection;
 mod consumer;
@@ -20,6 +22,7 @@ pub(crate) mod group;
 mod inquiry;
 mod links;
 mod metrics;
+mod named_metrics;
 mod outages;
 mod polling;
 pub(crate) mod producer;
@@ -38,6 +41,7 @@ use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::errors::ErrorCode;
 
 pub use self::addresses::Endpoint;
+pub use self::breaker::{CircuitBreaker, CircuitState};
 pub use self::cluster::Topic;
 pub use self::consumer::{ConsumerConfig, Fetched, Position, Record};
 pub use self::ends::PartitionEnds;
@@ -49,6 +53,7 @@ pub use self::producer::{
 pub use self::request::{Answer, Request};
 
 use self::backoff::Jitter;
+use self::breaker::Breaker;
 use self::cluster::Cluster;
 use self::connection::Arrival;
 use self::consumer::{Consumer, SentFetch};
@@ -161,8 +166,8 @@ pub(crate) enum Purpose {
     Inquiry(RequestId),
     Group(RequestId),
     Identity(ProducerKey),
-    Produce { producer: ProducerKey, is_leader: bool, batches: Vec<SentBatch> },
-    Fetch { consumer: ConsumerKey, shard: NodeShard, parts: Vec<SentFetch> },
+    Produce { producer: ProducerKey, is_leader: bool, batches: Vec<SentBatch>, sent_at: Duration },
+    Fetch { consumer: ConsumerKey, shard: NodeShard, parts: Vec<SentFetch>, sent_at: Duration },
 }
 
 /// One client: its connections, metadata, producers, consumers and questions. View: one process.
@@ -189,6 +194,7 @@ pub struct ClientCore {
     speaker: greeting::Speaker,
     metrics: ClientMetrics,
     outages: Outages,
+    breaker: Breaker,
     effects: VecDeque<Effect>,
     events: VecDeque<Event>,
 }
@@ -282,6 +288,7 @@ impl ClientCore {
         let Some(lane) = self.links.lane(connection) else { return false };
         let Some(wire) = self.links.wire(lane) else { return false };
         wire.handle_received(bytes);
+        self.breaker.handle_time(now);
         self.pulses.entry(lane.way()).or_default().handle_heard(now);
         let mut completed = false;
         // Taking what arrived may take the link down.
@@ -356,6 +363,7 @@ impl ClientCore {
             speaker: greeting::Speaker::default(),
             metrics: ClientMetrics::default(),
             outages: Outages::default(),
+            breaker: Breaker::default(),
             effects: VecDeque::new(),
             events: VecDeque::new(),
         }
@@ -433,45 +441,6 @@ impl ClientCore {
     /// Who a producer is to the broker; `None` before the broker has said so, and where it need not know.
     pub fn producer_identity(&self, producer: ProducerKey) -> Option<ProducerIdentity> {
         self.producers.get(&producer)?.identity()
-    }
-
-    /// Takes a record into a producer's buffer.
-    ///
-    /// # Errors
-    /// When it has to be tried again later, or cannot be produced.
-    pub fn append(
-        &mut self,
-        now: Duration,
-        producer: ProducerKey,
-        topic: &str,
-        record: &ProduceRecord<'_>,
-        tag: RecordTag,
-    ) -> Result<Appended, AppendError> {
-        let producer = self.producers.get_mut(&producer).ok_or(AppendError::Refused(ClientError::Closed))?;
-        let Some(known) = self.cluster.topic(topic) else {
-            // Notes that it has to be asked for.
-            self.cluster.want(topic).map_err(AppendError::Refused)?;
-            return Err(AppendError::AwaitingMetadata);
-        };
-        match producer.append(now, known, record, tag) {
-            Ok(Appended { batch, place, is_due }) => Ok(Appended { batch, place, is_due }),
-            Err(error) => Err(self.reconsider(topic, error)),
-        }
-    }
-
-    /// Why a record was not taken, once the topic is known as it is: it may have more partitions than when it was last heard
-    /// of.
-    #[cold]
-    fn reconsider(&mut self, topic: &str, error: AppendError) -> AppendError {
-        if let AppendError::Refused(refused) = &error
-            && refused.code() == ErrorCode::UnknownTopicOrPartition
-        {
-            if self.cluster.is_stale(topic) {
-                return AppendError::AwaitingMetadata;
-            }
-            self.cluster.handle_outdated(topic);
-        }
-        error
     }
 
     /// Lets everything that a producer holds go without lingering.

@@ -44,7 +44,11 @@ impl ClientCore {
 
     /// The next outcome of a producer's records.
     pub fn poll_delivery(&mut self, producer: ProducerKey) -> Option<Delivery> {
-        let delivery = self.producers.get_mut(&producer)?.poll_delivery()?;
+        let mut delivery = self.producers.get_mut(&producer)?.poll_delivery()?;
+        if let Err(error) = &mut delivery.outcome {
+            self.outages.explain(self.breaker.now(), error);
+        }
+        self.breaker.handle_delivery(producer, &delivery);
         self.metrics.delivered(&delivery);
         Some(delivery)
     }

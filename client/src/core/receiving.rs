@@ -85,6 +85,10 @@ impl ClientCore {
                 Ok(())
             }
             Purpose::Group(id) => {
+                if let Some(sent_at) = self.groups.commit_sent_at(id) {
+                    self.metrics.commits_answered += 1;
+                    self.metrics.commit_time += now.saturating_sub(sent_at);
+                }
                 self.groups.handle_answer(id, body);
                 Ok(())
             }
@@ -104,7 +108,9 @@ impl ClientCore {
                 }
                 Ok(())
             }
-            Purpose::Produce { producer, is_leader, batches } => {
+            Purpose::Produce { producer, is_leader, batches, sent_at } => {
+                self.metrics.produces_answered += 1;
+                self.metrics.produce_time += now.saturating_sub(sent_at);
                 let Some(producer) = self.producers.get_mut(&producer) else { return Ok(()) };
                 let moved = match body {
                     Ok(body) => match frame::decode::<ProduceResponse>(&body) {
@@ -132,7 +138,9 @@ impl ClientCore {
                 self.handle_moved(now, lane, &moved);
                 Ok(())
             }
-            Purpose::Fetch { consumer, shard, parts } => {
+            Purpose::Fetch { consumer, shard, parts, sent_at } => {
+                self.metrics.fetches_answered += 1;
+                self.metrics.fetch_time += now.saturating_sub(sent_at);
                 let Some(consumer) = self.consumers.get_mut(&consumer) else { return Ok(()) };
                 self.metrics.batch_bytes_fetched += payload.len() as u64;
                 let moved = match body {
@@ -248,6 +256,8 @@ impl ClientCore {
         if let (false, Some(error)) = (was_ready, &error) {
             self.speaker.handle_failed(error);
         }
+        let no_room = error.as_ref().filter(|error| !was_ready && error.code() == ErrorCode::OverBudget);
+        self.metrics.connections_refused += u64::from(no_room.is_some());
         for purpose in lost {
             self.handle_lost(now, purpose);
         }
@@ -270,6 +280,16 @@ impl ClientCore {
                 }
             }
             return;
+        }
+        if let Some(error) = no_room.filter(|_| self.ever_ready && !matches!(lane, Lane::Pulse(_))) {
+            self.outages.handle_no_room(now, &endpoint, &reason);
+            if matches!(lane, Lane::Control | Lane::Requests(_)) {
+                self.breaker.handle_no_connection(now, error);
+            }
+            if lane.shard().is_some() {
+                // The map is right, and to ask for it again would give up a connection that the client has.
+                return;
+            }
         }
         if matches!(lane, Lane::Pulse(_)) {
             // What it says is that it says nothing.

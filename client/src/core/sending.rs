@@ -41,6 +41,7 @@ pub(super) struct MetadataRefresh {
 impl ClientCore {
     /// Does everything that can be done at `now`.
     pub(super) fn advance(&mut self, now: Duration) {
+        self.breaker.handle_time(now);
         for lane in self.links.overdue(now) {
             self.effects.extend(self.links.connection(lane).map(|connection| Effect::Close { connection }));
             self.fail_link(now, lane, None, "no answer in time".to_owned());
@@ -201,7 +202,7 @@ impl ClientCore {
         for (id, lane) in self.groups.due() {
             self.links.want(now, lane);
             if let Some((_, wire)) = self.links.ready(lane) {
-                self.groups.send(id, wire);
+                self.groups.send(now, id, wire);
             }
         }
     }
@@ -220,7 +221,8 @@ impl ClientCore {
                         producer.poll_request(now, connection, frame_bytes_max, &partitions)
                 {
                     self.metrics.requests_produced(&command);
-                    let purpose = Purpose::Produce { producer: key, is_leader, batches: command.batches };
+                    let purpose =
+                        Purpose::Produce { producer: key, is_leader, batches: command.batches, sent_at: now };
                     if command.body.acks == 0 {
                         wire.send_unanswered(Api::Produce, &command.body, command.payload, purpose);
                     } else {
@@ -255,7 +257,7 @@ impl ClientCore {
                 if let Some((body, parts)) = consumer.poll_request(shard, shards, epoch_of) {
                     let deadline =
                         now.saturating_add(consumer.fetch_wait()).saturating_add(self.config.request_timeout);
-                    let purpose = Purpose::Fetch { consumer: key, shard, parts };
+                    let purpose = Purpose::Fetch { consumer: key, shard, parts, sent_at: now };
                     wire.send(Api::Fetch, &body, Vec::new(), deadline, purpose);
                 }
             }

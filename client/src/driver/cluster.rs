@@ -1,12 +1,14 @@
 //! Questions about the cluster itself: its nodes, and how the replicas of a topic stand.
 
+use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, NodeDriver, TopicReplicas};
 use ringmain_wire::native::frame::{self, Body};
-use ringmain_wire::native::leaders::LeadersResponse;
+use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints};
 use ringmain_wire::native::messages::{TopicMetadata, TopicSize, TopicSizesResponse};
 use tokio::sync::oneshot;
 
 use super::{Client, Forget, Phase};
+use crate::Endpoint;
 use crate::core::Inquiry;
 use crate::error::ClientError;
 
@@ -46,6 +48,17 @@ impl Client {
     pub async fn known_topics(&self) -> Result<Vec<TopicMetadata>, ClientError> {
         let answer: LeadersResponse = self.inquire(Inquiry::Topics).await?;
         Ok(answer.topics)
+    }
+
+    /// Where clients reach the other nodes of the cluster, as far as the one knows that answers.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn other_nodes(&self) -> Result<Vec<(NodeId, Endpoint)>, ClientError> {
+        let answer: LeadersResponse = self.inquire(Inquiry::Topics).await?;
+        let first_shard =
+            |NodeEndpoints { node, host, ports }| Some((node, Endpoint { host, port: *ports.first()? }));
+        Ok(answer.nodes.into_iter().filter_map(first_shard).collect())
     }
 
     /// What each topic takes on the disks of the node that answers, in bytes.

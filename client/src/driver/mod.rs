@@ -153,6 +153,14 @@ impl Client {
         self
     }
 
+    /// The same client, whose producers, those of its clones too, refuse records at once with [`ClientError::CircuitOpen`] after
+    /// failures in a row. Without that each record waits for as long as it may. Transactions are not affected.
+    #[must_use]
+    pub fn with_circuit_breaker(self, breaker: crate::CircuitBreaker) -> Self {
+        self.shared().command(|state, _| state.core.set_circuit_breaker(breaker));
+        self
+    }
+
     /// The same client, whose questions about consumer groups and transactions fail after `patience` where no coordinator can answer
     /// them. Without that they are asked again until the request times out, in case another node takes over.
     #[must_use]

@@ -158,6 +158,7 @@ impl Producer {
             Err(AppendError::AwaitingMetadata) => false,
         };
         let shared = self.shared();
+        shared.command(|state, now| state.core.begin_waiting(now, self.handle.delivery_timeout))?;
         let taken = async {
             loop {
                 let bell = if is_full { &shared.room } else { &shared.changed };
@@ -179,7 +180,9 @@ impl Producer {
         shared.work.notify_one();
         taken.unwrap_or_else(|_| {
             let waited_for = if is_full { "room in the producer's buffer" } else { "metadata of the topic" };
-            Err(ClientError::TimedOut { waited_for: waited_for.to_owned() })
+            let error = ClientError::TimedOut { waited_for: waited_for.to_owned() };
+            shared.command(|state, now| state.core.handle_not_taken(now, &error));
+            Err(error)
         })
     }
 

@@ -51,6 +51,8 @@ pub(super) struct Follower {
     pub(super) told_high_watermark: Offset,
     pub(super) told_log_start: Offset,
     pub(super) pace: Pace,
+    /// When it was last looked at, it voted and was in sync.
+    pub(super) was_in_sync: bool,
     /// None before it has said anything since its node was connected.
     pub(super) said: Option<Said>,
     /// When it was last looked at, it had been sent all that there was.
@@ -113,6 +115,7 @@ impl Follower {
             told_high_watermark: Offset(-1),
             told_log_start: Offset::ZERO,
             pace: Pace::new(answered),
+            was_in_sync: false,
             said: None,
             was_sent_all: false,
             is_new: true,

@@ -83,6 +83,7 @@ use outbox::Outbox;
 use pause::LOOKS_WITHIN;
 use position::Position;
 use refill::epoch_of;
+use status::Looks;
 use throttle::Throttle;
 use transfer::{Succession, Transfer, succession};
 
@@ -170,7 +171,7 @@ pub struct Replicas {
     told_damage_at: Mono,
     catching_up: CatchingUp,
     throttle: Throttle,
-    paced_at: Mono,
+    looks: Looks,
     looked_at: Mono,
     /// This shard stood still until then, and others may have decided something that it has not heard yet.
     woken_at: Option<Mono>,
@@ -210,7 +211,7 @@ impl Replicas {
             told_damage_at: Mono::default(),
             catching_up: CatchingUp::default(),
             throttle: Throttle::default(),
-            paced_at: Mono::default(),
+            looks: Looks::default(),
             looked_at: Mono::default(),
             woken_at: None,
             random: seed | 1,

@@ -60,6 +60,14 @@ pub enum WhyBehind {
     Copying,
 }
 
+/// The looks of one shard at the copies that it leads.
+#[derive(Debug, Default)]
+pub(super) struct Looks {
+    last_at: Mono,
+    /// How often a copy was in sync at one of them, and not at the next.
+    left_sync: u64,
+}
+
 /// What a follower has said to its leader since its node was connected.
 #[derive(Debug, Default)]
 pub(super) struct Said {
@@ -134,6 +142,11 @@ impl Replicas {
         }
         let behind = partitions.into_iter();
         behind.map(|(node, partitions)| NodeBehind { node, partitions, why: self.why_behind(node) }).collect()
+    }
+
+    /// How often a copy of a partition led here has left the in-sync set since the start. Less than a second away may go unseen.
+    pub const fn copies_left_sync(&self) -> u64 {
+        self.looks.left_sync
     }
 
     /// A peer says that its cluster has gone on without its data directory. It says so all the time while that is so.
@@ -211,13 +224,23 @@ impl Replicas {
 
     /// Looks once a second how far copies are: of those that lack nothing nobody says so.
     pub(super) fn look_for_paces(&mut self, now: Mono, store: &Store) {
-        if now < self.paced_at + LOOKED_AT_EVERY {
+        if now < self.looks.last_at + LOOKED_AT_EVERY {
             return;
         }
-        self.paced_at = now;
+        self.looks.last_at = now;
         for (&id, copy) in &mut self.copies {
             if let (Role::Leader(leading), Some(partition)) = (&mut copy.role, store.partition(id)) {
                 leading.note_paces(now, partition.end());
+                let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
+                for follower in &mut leading.followers {
+                    let keeps_up = |matched| !follower.pace.lags(now, matched, partition.end(), LAGS_AT_MOST);
+                    let is_heard = self.heard.keys().any(|peer| peer.node == follower.id.node);
+                    let is_in_sync = is_heard && follower.matched.is_some_and(keeps_up);
+                    // Nobody misses a copy that is being filled, or one that was moved away.
+                    let votes = voters.contains(&follower.id);
+                    self.looks.left_sync += u64::from(votes && follower.was_in_sync && !is_in_sync);
+                    follower.was_in_sync = votes && is_in_sync;
+                }
             }
         }
     }

@@ -75,6 +75,14 @@ pub(super) fn resolve(
     Values::resolve(flags, variables(), File::find(config)?.as_ref())
 }
 
+/// What can be used of the file and the environment, and how many problems they have.
+pub(super) fn usable(config: Option<&Path>) -> (Values, usize) {
+    let file = File::find(config);
+    let found = file.as_ref().ok().and_then(Option::as_ref);
+    let (values, problems) = Values::gather(&BTreeMap::new(), variables(), found);
+    (values, problems.len() + usize::from(file.is_err()))
+}
+
 /// The environment. A setting that is no text is there, too, with marks in the place of what is none, and refused.
 fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
@@ -145,7 +153,8 @@ impl<'a> SettingDocument<'a> {
     }
 }
 
-fn words(key: &Key, origin: &Origin) -> String {
+/// Who has said a setting.
+pub(super) fn words(key: &Key, origin: &Origin) -> String {
     match origin {
         Origin::Flag => key.flag.to_owned(),
         Origin::Environment => key.variable(),

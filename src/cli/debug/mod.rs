@@ -1,6 +1,7 @@
 //! `ringmain debug …`: looks into files of a data directory, and into all of it. Reads only. What looks into one file takes
-//! no lock and works beside a running broker.
+//! no lock and works beside a running broker. `bundle` gathers what others need to help.
 
+mod bundle;
 mod log;
 mod pieces;
 mod report;
@@ -9,12 +10,12 @@ mod verify;
 
 use clap::Subcommand;
 
+use self::bundle::BundleArguments;
 use self::log::LogArguments;
 use self::segment::SegmentArguments;
 use self::verify::VerifyArguments;
 use super::arguments::Format;
 use super::failure::Failure;
-use super::not_yet::Ignored;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DebugVerb {
@@ -24,8 +25,8 @@ pub(super) enum DebugVerb {
     Segment(SegmentArguments),
     /// Check all files of a stopped broker's data directory, and report every damage.
     Verify(VerifyArguments),
-    #[command(hide = true)]
-    Bundle(Ignored),
+    /// Write one file for a colleague or a bug report, without records, keys and secrets.
+    Bundle(BundleArguments),
 }
 
 /// Runs one of them.
@@ -34,6 +35,6 @@ pub(super) fn run(verb: DebugVerb, format: Format) -> Result<(), Failure> {
         DebugVerb::Log(arguments) => log::run(&arguments, format),
         DebugVerb::Segment(arguments) => segment::run(&arguments, format),
         DebugVerb::Verify(arguments) => verify::run(&arguments, format),
-        DebugVerb::Bundle(_) => unreachable!("refused before"),
+        DebugVerb::Bundle(arguments) => bundle::run(&arguments, format),
     }
 }

@@ -103,6 +103,20 @@ const PANELS: &[Panel] = &[
         )],
     },
     Panel {
+        title: "Connections beside their limits",
+        unit: "percentunit",
+        lines: &[
+            (
+                "ringmain_node_connections{instance=~\"$instance\"} / ringmain_node_connections_limit",
+                "{{instance}}",
+            ),
+            (
+                "ringmain_connections{instance=~\"$instance\"} / ringmain_connections_limit",
+                "{{instance}} shard {{shard}}",
+            ),
+        ],
+    },
+    Panel {
         title: "Processor",
         unit: "percentunit",
         lines: &[(
@@ -126,6 +140,14 @@ const PANELS: &[Panel] = &[
                 "without a leader",
             ),
         ],
+    },
+    Panel {
+        title: "Copies that leave the in-sync set, by leader",
+        unit: "short",
+        lines: &[(
+            "sum by (instance) (increase(ringmain_copies_left_sync_total{instance=~\"$instance\"}[$over]))",
+            "{{instance}}",
+        )],
     },
     Panel {
         title: "Nodes that are not reached, or hear too few others",

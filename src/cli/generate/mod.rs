@@ -107,6 +107,21 @@ mod tests {
     }
 
     #[test]
+    fn the_main_alerts_have_their_limits_and_a_panel_each() {
+        let dashboard = dashboard::text();
+        for (metric, limit) in [
+            ("ringmain_partitions_under_replicated", ") > 0\n        for: 5m\n"),
+            ("ringmain_partitions_without_leader", ") > 0\n        for: 1m\n"),
+            ("kafka_consumergroup_lag", ")) > 10000\n        for: 5m\n"),
+            ("ringmain_storage_disk_total_bytes", " > 0.8\n        for: 5m\n"),
+            ("ringmain_copies_left_sync_total", "[30m])) > 5\n"),
+        ] {
+            assert!(RULES.contains(&format!("{metric}{limit}")), "no rule for {metric}");
+            assert!(dashboard.contains(metric), "no panel for {metric}");
+        }
+    }
+
+    #[test]
     fn what_every_node_of_a_cluster_tells_is_not_added_up() {
         for text in [RULES, dashboard::text().as_str()] {
             let told_by_all = ["(kafka_", "(ringmain_topic_"].map(|name| text.match_indices(name));

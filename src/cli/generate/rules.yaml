@@ -116,6 +116,13 @@ groups:
         annotations:
           summary: "Not all replicas are in sync in {{ $value }} of the partitions"
           description: "Their newest records are on fewer nodes than they should be, and one more failure may stop producers. `ringmain cluster health` on the nodes that lead them names the nodes whose replicas are not in sync: start those that are gone, make room on full disks, and wait for those that have not caught up. Stop no other node before."
+      - alert: RingmainCopiesLeaveOften
+        expr: max by (instance) (changes(ringmain_copies_left_sync_total[30m])) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: "Copies of partitions that {{ $labels.instance }} leads have left the in-sync set {{ $value }} times in half an hour"
+          description: "Each time, new records are on fewer nodes for a while. Unless you are restarting many nodes, one of them keeps failing, or its disk or network is too slow. `ringmain cluster health` on this host names it while it is behind; then read its log, and run `ringmain tune check --dir DIR` there."
       - alert: RingmainCatchingUp
         expr: sum by (instance) (ringmain_partitions_catching_up) > 0
         for: 30m
@@ -147,6 +154,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
           description: "Clients notice nothing yet; a full disk takes no records. Make room, or keep fewer records: `ringmain topic alter NAME --set retention.ms=86400000` keeps those of the last day. See docs/operations.md#memory-and-disk."
+      - alert: RingmainConnectionsNearLimit
+        expr: max by (instance) (ringmain_node_connections / ringmain_node_connections_limit) > 0.8 or max by (instance) (ringmain_connections / ringmain_connections_limit) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the connections that it, or one of its shards, takes"
+          description: "At the limit new clients are refused, the command line too. Use the console then: `--connections-max` does not hold for it. `ss -tn` on its host shows where they come from: look for programs that make a client for each request. Else raise `--connections-max`, or the limit of open files. See docs/configuration.md#connections."
       - alert: RingmainProducersHeldBack
         expr: sum by (instance) (rate(ringmain_produces_held_back_total[5m])) > 1
         for: 10m

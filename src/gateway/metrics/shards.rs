@@ -8,11 +8,25 @@ use crate::metadata::level::HELD_BACK;
 
 /// The broker's names of its numbers, theirs as metrics, and what they are. Prometheus has milliseconds in seconds.
 const NUMBERS: &[(&str, &str, &str)] = &[
-    ("connections", "connections", "Native connections that are open."),
+    ("connections", "connections", "Native and Kafka connections that are open, the gateway's included."),
+    ("connections_limit", "connections_limit", "How many connections the shard takes, whatever is set."),
     (
         "connections_cut_off_total",
         "connections_cut_off_total",
         "Connections ended because they took too long or sent too large a request.",
+    ),
+    ("connections_opened_total", "connections_opened_total", "Connections of clients that were let in."),
+    ("connections_closed_total", "connections_closed_total", "Those of them that have ended."),
+    (
+        "connections_refused_total",
+        "connections_refused_total",
+        "Connections above the limit of the node or an address.",
+    ),
+    ("node_connections", "node_connections", "Connections on all shards that count towards the limit."),
+    (
+        "node_connections_limit",
+        "node_connections_limit",
+        "How many there can be, by the setting or by descriptors.",
     ),
     ("logins_failed_total", "logins_failed_total", "Logins that were refused."),
     ("connections_logging_in", "connections_logging_in", "Connections whose clients have yet to log in."),
@@ -23,6 +37,8 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     ),
     ("throttled_total", "throttled_total", "Requests and new connections that were above a quota."),
     ("throttled_ms", "throttled_seconds_total", "How long connections were to wait for quotas, added up."),
+    ("disk_bytes", "disk_bytes", "Size of the disk of the data; only the first shard tells it."),
+    ("disk_free_bytes", "disk_free_bytes", "What was free there at most 10 seconds ago."),
     ("storage_faults_total", "storage_faults_total", "Disk errors that the broker survived."),
     (
         "fetches_held_back_total",
@@ -47,6 +63,11 @@ const NUMBERS: &[(&str, &str, &str)] = &[
         "partitions_under_replicated",
         "partitions_under_replicated",
         "Partitions led here with fewer copies in sync than they should have.",
+    ),
+    (
+        "copies_left_sync_total",
+        "copies_left_sync_total",
+        "Times that a copy of a partition led here has left the in-sync set.",
     ),
     (
         "partitions_catching_up",

@@ -123,6 +123,11 @@ impl Consumer {
         self.assignments.get(&partition).map(|assignment| assignment.position)
     }
 
+    /// How far it is behind in the partition where that is most.
+    pub(crate) fn lag_max(&self) -> Option<u64> {
+        self.assignments.values().filter_map(|assignment| assignment.position.lag()).max()
+    }
+
     /// Reads a partition from `offset` on; one that is read already goes on there (seek).
     pub(crate) fn assign(&mut self, topic: &Topic, partition: PartitionId, offset: Offset) {
         let generation = self.generation_next;

@@ -60,6 +60,14 @@ pub struct Position {
     pub high_watermark: Option<Offset>,
 }
 
+impl Position {
+    /// Offsets between the next record and that end (`records-lag`); `None` before the first answer.
+    pub fn lag(&self) -> Option<u64> {
+        let behind = self.high_watermark?.get().saturating_sub(self.offset.get());
+        Some(u64::try_from(behind).unwrap_or(0))
+    }
+}
+
 /// Where the fetch after these batches begins; they must be whole, in order, and reach beyond `wanted`.
 pub(super) fn next_offset(batches: &[u8], wanted: Offset) -> Result<Offset, ClientError> {
     let mut next = None;

@@ -68,7 +68,7 @@ struct Pending {
     question: Box<dyn Question>,
     lane: Lane,
     deadline: Duration,
-    is_sent: bool,
+    sent_at: Option<Duration>,
 }
 
 impl GroupRequests {
@@ -81,7 +81,7 @@ impl GroupRequests {
         deadline: Duration,
     ) {
         let lane = member.map_or(Lane::Control, Lane::Group);
-        self.pending.insert(id, Pending { question, lane, deadline, is_sent: false });
+        self.pending.insert(id, Pending { question, lane, deadline, sent_at: None });
     }
 
     /// Nobody waits for the answer any more.
@@ -92,16 +92,21 @@ impl GroupRequests {
 
     /// What may be sent now, and which way.
     pub(in crate::core) fn due(&self) -> Vec<(RequestId, Lane)> {
-        let due = self.pending.iter().filter(|(_, pending)| !pending.is_sent);
+        let due = self.pending.iter().filter(|(_, pending)| pending.sent_at.is_none());
         due.map(|(&id, pending)| (id, pending.lane)).collect()
     }
 
     /// Sends one.
-    pub(in crate::core) fn send(&mut self, id: RequestId, connection: &mut Connection) {
+    pub(in crate::core) fn send(&mut self, now: Duration, id: RequestId, connection: &mut Connection) {
         if let Some(pending) = self.pending.get_mut(&id) {
-            pending.is_sent = true;
+            pending.sent_at = Some(now);
             pending.question.send(connection, pending.deadline, Purpose::Group(id));
         }
+    }
+
+    /// When a question was sent, if it is a commit of offsets.
+    pub(in crate::core) fn commit_sent_at(&self, id: RequestId) -> Option<Duration> {
+        self.pending.get(&id).filter(|pending| pending.question.api() == Api::CommitOffsets)?.sent_at
     }
 
     /// The broker answered.
@@ -119,7 +124,7 @@ impl GroupRequests {
         if matches!(api, Api::DeleteGroup | Api::EndTransaction) {
             self.handle_answer(id, Err(ClientError::ConnectionLost { request: api.name() }));
         } else {
-            pending.is_sent = false;
+            pending.sent_at = None;
         }
     }
 

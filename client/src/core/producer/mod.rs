@@ -148,6 +148,11 @@ impl Producer {
         self.buffered_bytes
     }
 
+    /// Memory that they may take beyond that.
+    pub(crate) const fn available_bytes(&self) -> usize {
+        self.config.buffer_bytes_max.saturating_sub(self.buffered_bytes)
+    }
+
     /// Whether there is room since the last call for who found none before. There is none to be waited for once the producer
     /// has ended.
     pub(crate) fn take_room(&mut self) -> bool {

@@ -1,10 +1,12 @@
 //! The core against a fake broker, without sockets or clocks.
 
+mod breaking;
 mod connecting;
 mod consuming;
 mod hanging;
 mod identities;
 mod leaders;
+mod measuring;
 mod producing;
 mod random;
 mod unacknowledged;

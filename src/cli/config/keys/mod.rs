@@ -163,6 +163,22 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_rate(text).map(drop),
     },
     Key {
+        name: "listen.connections_max",
+        flag: "--connections-max",
+        unit: "connections or off",
+        default: "off",
+        what: "how many connections native and Kafka clients may have to this node (max.connections)",
+        check: |text| parse_rate(text).map(drop),
+    },
+    Key {
+        name: "listen.connections_per_address",
+        flag: "--connections-per-address",
+        unit: "connections or off",
+        default: "off",
+        what: "how many of them may come from one address (max.connections.per.ip)",
+        check: |text| parse_rate(text).map(drop),
+    },
+    Key {
         name: "listen.rpc",
         flag: "--rpc",
         unit: "address or off",

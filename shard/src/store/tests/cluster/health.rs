@@ -110,3 +110,18 @@ fn the_node_whose_copy_is_lacking_is_named_with_what_it_has_said() {
     leader.replicas.handle_given_up(now, peer(2));
     is_told(leader, WhyBehind::GivenUp);
 }
+
+#[test]
+fn a_copy_is_counted_once_each_time_that_it_leaves_the_in_sync_set() {
+    let mut cluster = quiet(66);
+    let left = |cluster: &Cluster| cluster.members[0].replicas.copies_left_sync();
+    assert_eq!(left(&cluster), 0);
+    for times in 1..=2 {
+        cluster.members[2].is_cut_off = true;
+        pass(&mut cluster, 40);
+        assert_eq!(left(&cluster), times);
+        cluster.heal();
+        pass(&mut cluster, 30);
+        assert_eq!(left(&cluster), times, "to come back is not to leave");
+    }
+}

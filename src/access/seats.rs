@@ -1,0 +1,197 @@
+//! How many connections of clients a node has, in all and from each address.
+//!
+//! All shards count in the same atomic numbers, when a connection begins and when it ends. No request looks at them.
+
+use core::fmt;
+use core::hash::{Hash, Hasher};
+use core::net::IpAddr;
+use core::num::NonZeroU32;
+use core::sync::atomic::AtomicU64;
+use core::sync::atomic::Ordering::SeqCst;
+use std::hash::DefaultHasher;
+use std::sync::Arc;
+
+/// A slot has a count in its low bits, and above them a digest of the address that it counts for. With a count of 0 it is free.
+const COUNT_BITS: u32 = 24;
+const COUNT_MASK: u64 = (1 << COUNT_BITS) - 1;
+/// Slots in a row, of which an address takes one.
+const ROW_SLOTS: usize = 32;
+/// 4 MiB.
+const SLOTS_MAX: usize = 1 << 19;
+
+/// What the operator allows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ConnectionLimits {
+    pub(crate) of_node: Option<NonZeroU32>,
+    pub(crate) of_address: Option<NonZeroU32>,
+}
+
+/// The limit that a connection would exceed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Full {
+    Node(NonZeroU32),
+    Address(IpAddr, NonZeroU32),
+}
+
+/// The counts. View: one node.
+#[derive(Debug, Default)]
+pub(crate) struct Seats {
+    limits: ConnectionLimits,
+    /// What the descriptors of all shards leave room for.
+    room: u64,
+    taken: AtomicU64,
+    /// None where addresses have no limit.
+    slots: Box<[AtomicU64]>,
+    /// Nobody outside can tell which addresses share a row.
+    seed: u64,
+}
+
+/// One connection is counted for as long as this lives.
+#[derive(Debug)]
+pub(crate) struct Seat {
+    seats: Arc<Seats>,
+    slot: Option<usize>,
+}
+
+impl Seats {
+    /// Of a node whose descriptors leave `room` for so many connections.
+    pub(crate) fn new(limits: ConnectionLimits, room: u64, seed: u64) -> Self {
+        let seats = Self { limits, room, seed, ..Self::default() };
+        // A quarter of them in use at most, so that rows do not fill up.
+        let wanted = usize::try_from(seats.limit().saturating_mul(4)).unwrap_or(SLOTS_MAX);
+        let slots = limits.of_address.map_or(0, |_| wanted.clamp(ROW_SLOTS, SLOTS_MAX));
+        Self { slots: (0..slots).map(|_| AtomicU64::new(0)).collect(), ..seats }
+    }
+
+    /// Connections that are counted now.
+    pub(crate) fn taken(&self) -> u64 {
+        self.taken.load(SeqCst)
+    }
+
+    /// How many there can be, by the setting or for want of descriptors.
+    pub(crate) fn limit(&self) -> u64 {
+        self.limits.of_node.map_or(self.room, |limit| self.room.min(limit.get().into()))
+    }
+
+    /// Counts a connection.
+    ///
+    /// # Errors
+    /// When it is one too many.
+    pub(crate) fn take(self: &Arc<Self>, address: Option<IpAddr>) -> Result<Seat, Full> {
+        // The address first: one that is at its limit must not hold the node's last seat, not even for a moment.
+        let slot = match address.zip(self.limits.of_address) {
+            Some((address, limit)) => self.count_address(address, limit)?,
+            None => None,
+        };
+        let before = self.taken.fetch_add(1, SeqCst);
+        let seat = Seat { seats: Arc::clone(self), slot };
+        match self.limits.of_node {
+            Some(limit) if before >= limit.get().into() => Err(Full::Node(limit)),
+            _ => Ok(seat),
+        }
+    }
+
+    /// The slot in which it is counted. None where others fill its row: better one too many than one refused for no reason.
+    fn count_address(&self, address: IpAddr, limit: NonZeroU32) -> Result<Option<usize>, Full> {
+        let mut hasher = DefaultHasher::new();
+        (self.seed, address).hash(&mut hasher);
+        let digest = hasher.finish();
+        let name = digest & !COUNT_MASK;
+        let first = (digest & COUNT_MASK) as usize % (self.slots.len() / ROW_SLOTS) * ROW_SLOTS;
+        let row = first..first + ROW_SLOTS;
+        let count = |slot: u64| if slot & !COUNT_MASK == name { slot & COUNT_MASK } else { 0 };
+        let join = |slot: u64| (count(slot) > 0).then(|| slot + 1);
+        let claim = |slot: u64| join(slot).or((slot & COUNT_MASK == 0).then_some(name + 1));
+        let change = |how: &dyn Fn(u64) -> Option<u64>| {
+            row.clone()
+                .find_map(|place| Some((place, self.slots[place].fetch_update(SeqCst, SeqCst, how).ok()?)))
+        };
+        let Some((place, before)) = change(&join).or_else(|| change(&claim)) else { return Ok(None) };
+        // Two shards may have claimed a slot each for the same address.
+        let others = row.filter(|&other| other != place).map(|other| count(self.slots[other].load(SeqCst)));
+        if count(before) + others.sum::<u64>() >= limit.get().into() {
+            self.slots[place].fetch_sub(1, SeqCst);
+            return Err(Full::Address(address, limit));
+        }
+        Ok(Some(place))
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.seats.taken.fetch_sub(1, SeqCst);
+        if let Some(place) = self.slot {
+            self.seats.slots[place].fetch_sub(1, SeqCst);
+        }
+    }
+}
+
+impl fmt::Display for Full {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(limit) => {
+                write!(out, "this node has as many connections as listen.connections_max allows ({limit})")
+            }
+            Self::Address(address, limit) => write!(
+                out,
+                "{address} has as many connections to this node as listen.connections_per_address allows ({limit})"
+            ),
+        }?;
+        out.write_str("; close some, share clients within a program, or raise that setting")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seats(of_node: u32, of_address: u32, room: u64) -> Arc<Seats> {
+        let (of_node, of_address) = (NonZeroU32::new(of_node), NonZeroU32::new(of_address));
+        Arc::new(Seats::new(ConnectionLimits { of_node, of_address }, room, 7))
+    }
+
+    fn address(number: u32) -> Option<IpAddr> {
+        Some(IpAddr::from(number.to_be_bytes()))
+    }
+
+    #[test]
+    fn without_limits_everybody_is_counted_and_nobody_refused() {
+        let seats = seats(0, 0, 2);
+        let taken: Vec<Seat> = (0..5).map(|_| seats.take(address(1)).unwrap()).collect();
+        assert_eq!((seats.taken(), seats.limit()), (5, 2));
+        drop(taken);
+        assert_eq!(seats.taken(), 0);
+    }
+
+    #[test]
+    fn each_of_many_addresses_has_its_own_count() {
+        let seats = seats(0, 2, 10_000);
+        for _ in 0..2 {
+            let taken: Vec<Seat> =
+                (0..4_000).map(|number| seats.take(address(number / 2)).unwrap()).collect();
+            assert!((0..2_000).all(|number| matches!(seats.take(address(number)), Err(Full::Address(..)))));
+            assert_eq!(seats.taken(), taken.len() as u64);
+        }
+    }
+
+    #[test]
+    fn who_is_refused_by_the_node_leaves_no_count_for_the_address() {
+        let seats = seats(1, 1, 100);
+        let first = seats.take(address(1)).unwrap();
+        assert_eq!(seats.take(address(2)).unwrap_err(), Full::Node(NonZeroU32::MIN));
+        drop(first);
+        assert!(seats.take(address(2)).is_ok());
+    }
+
+    #[test]
+    fn shards_that_count_at_once_never_exceed_a_limit() {
+        let seats = seats(0, 50, 1_000);
+        let take = || (0..100).filter_map(|_| seats.take(address(1)).ok()).collect::<Vec<_>>();
+        let taken = std::thread::scope(|scope| {
+            [(); 4].map(|()| scope.spawn(take)).map(|shard| shard.join().unwrap())
+        });
+        assert!((47..=50).contains(&taken.iter().map(Vec::len).sum::<usize>()));
+        drop(taken);
+        assert_eq!(take().len(), 50);
+    }
+}

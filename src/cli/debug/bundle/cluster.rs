@@ -1,0 +1,257 @@
+//! What is the same on all nodes: topics, groups, transactions, and who may do what.
+//!
+//! Only documents go into the bundle that have no place for a record, a key or a password.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ringmain_client::{Client, ClientError, ErrorCode};
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::messages::TopicMetadata;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::contents::Contents;
+use crate::cli::clock::{instant, now};
+use crate::cli::failure::Failure;
+use crate::consumers::{explain, look};
+use crate::documents::{
+    AclsDocument, Ends, ExplanationDocument, GroupDocument, QuotasDocument, TopicDocument,
+    TransactionDocument, TransactionsDocument, UsersDocument,
+};
+
+/// Topics or groups that are asked about at once.
+const QUESTIONS_MAX: usize = 32;
+/// A question that others wait for gets one of so many parts of the patience.
+const TURNS: u32 = 5;
+/// So many are named of those that are missing for one reason.
+const NAMED_MAX: usize = 5;
+
+/// What was said of each, by name; none where no time was left to ask.
+type Answers<T> = BTreeMap<String, Option<Result<T, ClientError>>>;
+
+/// Adds all of it. No part waits for another, and none for longer than twice `patience`.
+pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: Duration) {
+    let (topics, groups, transactions, users, acls, quotas) = tokio::join!(
+        topics(client, patience),
+        groups(client, patience),
+        within(patience, client.list_transactions(false)),
+        within(patience, client.list_users()),
+        within(patience, client.list_acls()),
+        within(patience, client.list_quotas()),
+    );
+    contents.append(topics);
+    contents.append(groups);
+    let transactions = transactions.map(|told| TransactionsDocument {
+        transactions: told.into_iter().map(TransactionDocument::new).collect(),
+    });
+    contents.add(
+        "transactions.json",
+        "transactional ids, and their last transactions",
+        transactions.map_err(Failure::from),
+    );
+    let users = users.map(UsersDocument::new);
+    contents.add("users.json", "names of users, and how they log in", users.map_err(Failure::from));
+    contents.add("permissions.json", "who may do what", acls.map(AclsDocument::new).map_err(Failure::from));
+    let quotas = quotas.map(|told| QuotasDocument::new(&told.quotas));
+    contents.add("quotas.json", "who may take how much", quotas.map_err(Failure::from));
+}
+
+async fn topics(client: &Client, patience: Duration) -> Contents {
+    const FILE: &str = "topics.json";
+    let mut contents = Contents::default();
+    let known = match within(patience, client.known_topics()).await {
+        Ok(known) => known,
+        Err(error) => {
+            contents.lack(FILE, &Failure::from(error).words());
+            return contents;
+        }
+    };
+    let names =
+        || known.iter().map(|topic| (topic.name.clone(), (client.clone(), topic.name.clone()))).collect();
+    let whole = known.iter().map(|topic| (topic.name.clone(), (client.clone(), topic.clone()))).collect();
+    // Apart, because a partition without a leader keeps only its offsets waiting.
+    let (described, replicas, ends, sizes) = tokio::join!(
+        ask_each(names(), patience, |(client, name): (Client, String)| async move {
+            client.describe_topic(&name).await
+        }),
+        ask_each(names(), patience, |(client, name): (Client, String)| async move {
+            client.describe_replicas(&name).await
+        }),
+        ask_each(whole, patience, |(client, topic): (Client, TopicMetadata)| async move {
+            client.ends(&[topic]).await
+        }),
+        within(patience, client.topic_sizes()),
+    );
+    let described = answered(&mut contents, "topics", described);
+    let replicas = answered(&mut contents, "replicas of topics", replicas);
+    let ends = answered(&mut contents, "offsets of topics", ends);
+    let sizes = sizes.map_err(|error| contents.lack("sizes of topics", &Failure::from(error).words())).ok();
+    let documents = described.iter().map(|(name, topic)| {
+        let of_partitions = topic.partitions.iter().map(|partition| {
+            let found =
+                ends.get(name).and_then(|ends| ends.get(&PartitionId::new(topic.id, partition.index)));
+            (partition.index, found.map(|ends| (ends.start, ends.stored_end)).ok_or_else(untold))
+        });
+        let mut document = TopicDocument::new(topic, &of_partitions.collect::<Ends>());
+        if let Some(replicas) = replicas.get(name) {
+            document = document.with_replicas(replicas);
+        }
+        if let Some(sizes) = &sizes {
+            document = document.with_size(sizes);
+        }
+        document
+    });
+    let document = json!({ "topics": documents.collect::<Vec<_>>() });
+    contents.add(FILE, "topics with their settings, leaders, replicas and offsets", Ok(document));
+    contents
+}
+
+async fn groups(client: &Client, patience: Duration) -> Contents {
+    const FILE: &str = "groups.json";
+    let mut contents = Contents::default();
+    let listed = match within(patience, client.list_groups("")).await {
+        Ok(listed) => listed,
+        Err(error) => {
+            contents.lack(FILE, &Failure::from(error).words());
+            return contents;
+        }
+    };
+    let names =
+        listed.into_iter().map(|listing| (listing.group.clone(), (client.clone(), listing.group))).collect();
+    let looks =
+        ask_each(
+            names,
+            patience,
+            |(client, name): (Client, String)| async move { look(&client, &name).await },
+        );
+    let looks = answered(&mut contents, "groups", looks.await);
+    let documents = looks.values().map(|standing| {
+        let explanation = ExplanationDocument::new(standing, explain(standing, now()));
+        json!({ "description": GroupDocument::new(standing), "explanation": explanation })
+    });
+    let document = json!({ "groups": documents.collect::<Vec<Value>>() });
+    contents.add(FILE, "consumer groups with their members and lag, explained", Ok(document));
+    contents
+}
+
+/// Asks about each of these, some at a time, for `patience` in all.
+async fn ask_each<Q, T, F>(
+    questions: Vec<(String, Q)>,
+    patience: Duration,
+    ask: impl Fn(Q) -> F,
+) -> Answers<T>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ClientError>> + Send + 'static,
+{
+    let began = instant();
+    let (mut answers, mut asking) = (Answers::new(), JoinSet::new());
+    let count = questions.len();
+    for (place, (name, question)) in questions.into_iter().enumerate() {
+        if asking.len() >= QUESTIONS_MAX {
+            answers.extend(asking.join_next().await.and_then(Result::ok));
+        }
+        let left = patience.saturating_sub(instant().saturating_duration_since(began));
+        answers.insert(name.clone(), (!left.is_zero()).then(|| Err(no_answer())));
+        if !left.is_zero() {
+            let answer = within(time_for(count - place, left, patience), ask(question));
+            asking.spawn(async move { (name, Some(answer.await)) });
+        }
+    }
+    answers.extend(asking.join_all().await);
+    answers
+}
+
+/// How long the next of so many questions may take. The last ones keep no other from being asked.
+fn time_for(questions: usize, left: Duration, patience: Duration) -> Duration {
+    if questions > QUESTIONS_MAX { left.min(patience / TURNS) } else { left }
+}
+
+async fn within<T>(
+    patience: Duration,
+    answer: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
+    tokio::time::timeout(patience, answer).await.unwrap_or_else(|_| Err(no_answer()))
+}
+
+fn no_answer() -> ClientError {
+    ClientError::TimedOut { waited_for: "an answer".to_owned() }
+}
+
+/// Why the offsets of a partition are not known.
+fn untold() -> ClientError {
+    ClientError::Refused { code: ErrorCode::TimedOut, message: "no leader has told them".to_owned() }
+}
+
+/// The answers that there are. The others are missing, in one line for each kind of reason.
+fn answered<T>(contents: &mut Contents, what: &str, answers: Answers<T>) -> BTreeMap<String, T> {
+    let mut found = BTreeMap::new();
+    let mut failed: BTreeMap<Option<&str>, (Vec<String>, Option<ClientError>)> = BTreeMap::new();
+    for (name, answer) in answers {
+        let error = match answer {
+            Some(Ok(answer)) => {
+                found.insert(name, answer);
+                continue;
+            }
+            Some(Err(error)) => Some(error),
+            None => None,
+        };
+        let kind = error.as_ref().map(|error| error.code().name());
+        failed.entry(kind).or_insert((Vec::new(), error)).0.push(format!("{name:?}"));
+    }
+    for (names, error) in failed.into_values() {
+        let (named, others) = names.split_at(names.len().min(NAMED_MAX));
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        let why = error.map_or_else(
+            || "not asked, because others used up the time; raise --timeout".to_owned(),
+            |error| Failure::from(error).words(),
+        );
+        contents.lack(&format!("{what} {}{more}", named.join(", ")), &why);
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_fails_is_missing_in_one_line_and_costs_no_other_answer() {
+        let questions = (0..100).map(|number| (format!("t{number:02}"), number)).collect();
+        let ask = |number: u32| async move {
+            let refused = ClientError::Refused { code: ErrorCode::InvalidRequest, message: "no".to_owned() };
+            if number < 7 { Err(refused) } else { Ok(number) }
+        };
+        let mut contents = Contents::default();
+        let found =
+            answered(&mut contents, "topics", ask_each(questions, Duration::from_secs(3_600), ask).await);
+        assert_eq!((found.len(), found["t99"], contents.missing.len()), (93, 99, 1));
+        assert_eq!(contents.missing[0].what, r#"topics "t00", "t01", "t02", "t03", "t04" and 2 more"#);
+    }
+
+    #[tokio::test]
+    async fn who_never_answers_is_given_up() {
+        let questions = (0..100).map(|number| (format!("t{number}"), ())).collect();
+        let answers: Answers<()> =
+            ask_each(questions, Duration::from_millis(1), |()| std::future::pending()).await;
+        assert_eq!(answers.values().filter(|answer| !matches!(answer, Some(Ok(())))).count(), 100);
+    }
+
+    #[test]
+    fn a_question_that_others_wait_for_has_little_time() {
+        let time = |questions, left| {
+            time_for(questions, Duration::from_millis(left), Duration::from_secs(5)).as_millis()
+        };
+        assert_eq!([time(33, 4000), time(33, 300), time(32, 4000)], [1000, 300, 4000]);
+    }
+
+    #[tokio::test]
+    async fn what_was_not_asked_is_not_said_to_have_timed_out() {
+        let answers =
+            ask_each(vec![("t".to_owned(), ())], Duration::ZERO, |()| std::future::ready(Ok(()))).await;
+        let mut contents = Contents::default();
+        assert!(answered(&mut contents, "topics", answers).is_empty());
+        assert!(contents.missing[0].why.starts_with("not asked"));
+    }
+}

@@ -1,0 +1,100 @@
+//! What a bundle has and what it lacks, and the list of both.
+
+use std::fmt::Write;
+
+use serde::Serialize;
+
+use crate::cli::failure::Failure;
+use crate::cli::output::Table;
+use crate::plural::size;
+
+/// What whoever passes a bundle on has to know.
+const PROMISE: &str = "\
+Not in it: records, their keys and headers, passwords, keys of certificates, logs.
+In it: names of topics, groups, transactions, users and clients, addresses, paths.
+";
+
+/// What has been gathered so far.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    pub(super) files: Vec<Entry>,
+    pub(super) missing: Vec<Missing>,
+}
+
+/// A file in a bundle. Fields may only be added: programs read them.
+#[derive(Debug, Serialize)]
+pub(super) struct Entry {
+    pub(super) name: String,
+    bytes: usize,
+    holds: &'static str,
+    #[serde(skip)]
+    pub(super) text: String,
+}
+
+/// Something that could not be had. Fields may only be added.
+#[derive(Debug, Serialize)]
+pub(super) struct Missing {
+    pub(super) what: String,
+    pub(super) why: String,
+}
+
+impl Contents {
+    /// Adds a file of JSON, or why there is none.
+    pub(super) fn add(&mut self, name: &str, holds: &'static str, document: Result<impl Serialize, Failure>) {
+        match document {
+            Ok(document) => {
+                let text = serde_json::to_string_pretty(&document).expect("documents have text for keys");
+                self.add_text(name, holds, text + "\n");
+            }
+            Err(failure) => self.lack(name, &failure.words()),
+        }
+    }
+
+    pub(super) fn add_text(&mut self, name: &str, holds: &'static str, text: String) {
+        self.files.push(Entry { name: name.to_owned(), bytes: text.len(), holds, text });
+    }
+
+    pub(super) fn lack(&mut self, what: &str, why: &str) {
+        self.missing.push(Missing { what: what.to_owned(), why: why.to_owned() });
+    }
+
+    /// Takes over what was gathered beside it.
+    pub(super) fn append(&mut self, mut other: Self) {
+        self.files.append(&mut other.files);
+        self.missing.append(&mut other.missing);
+    }
+
+    /// The list for people.
+    pub(super) fn render(&self) -> String {
+        let mut table = Table::new(&["FILE", ">SIZE", "HOLDS"]);
+        for Entry { name, bytes, holds, .. } in &self.files {
+            table.row(vec![name.clone(), size(*bytes as u64), (*holds).to_owned()]);
+        }
+        let mut text = table.render();
+        if !self.missing.is_empty() {
+            text.push_str("\nMissing:\n");
+        }
+        for Missing { what, why } in &self.missing {
+            // Clients choose the names that these may have in them.
+            let line = format!("{what}: {why}").replace(char::is_control, "\u{fffd}");
+            writeln!(text, "  {line}").expect("a string takes everything");
+        }
+        format!("{text}\n{PROMISE}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_names_what_is_there_and_why_the_rest_is_not() {
+        let mut contents = Contents::default();
+        contents.add("a.json", "a number", Ok(7));
+        assert_eq!(contents.render(), format!("FILE    SIZE  HOLDS\na.json   2 B  a number\n\n{PROMISE}"));
+        let refused = Failure::failed("not_permitted", "not for \u{1b}ann").hint("ask bob");
+        contents.add("b.json", "another", Err::<u8, _>(refused));
+        assert!(contents.render().contains("\nMissing:\n  b.json: not for \u{fffd}ann; ask bob\n"));
+        assert_eq!(contents.files.len(), 1);
+    }
+}

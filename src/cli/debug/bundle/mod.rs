@@ -1,0 +1,188 @@
+//! `debug bundle`: how a cluster and this host stand, in one file that can be passed on.
+
+mod archive;
+mod cluster;
+mod contents;
+mod host;
+mod nodes;
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use ringmain_client::{ClientError, Security};
+use ringmain_wire::ids::TimestampMs;
+use serde::Serialize;
+use tokio::runtime::Builder;
+
+use self::contents::{Contents, Entry, Missing};
+use crate::cli::arguments::{BrokerArguments, Format};
+use crate::cli::clock::now;
+use crate::cli::config::keys::parse_path;
+use crate::cli::failure::Failure;
+use crate::cli::output::{write_document, write_text};
+use crate::cli::session::check_descriptors;
+use crate::cli::time::format_time;
+use crate::plural::size;
+
+/// How long each step waits unless told otherwise: bundles are made when something does not answer.
+const PATIENCE_DEFAULT: Duration = Duration::from_secs(5);
+const VERSION: &str = env!("RINGMAIN_VERSION");
+
+#[derive(Debug, Args)]
+#[command(
+    mut_arg("timeout", |timeout| timeout.help("How long each step waits, in seconds or with a unit (500ms, 2m) [default: 5]")),
+    after_help = "\
+Examples:
+  ringmain debug bundle
+  ringmain debug bundle --data-dir /var/lib/ringmain --out slow.tar.gz
+
+It asks all nodes of the cluster, and looks at this host. Records, their keys, passwords and logs stay out.
+
+Exit code 0 means that the file was written, even if no broker answered: its list says what is missing, and why."
+)]
+pub(in crate::cli) struct BundleArguments {
+    /// The file to write, which must not exist [default: ringmain-bundle-TIME.tar.gz].
+    #[arg(long, value_name = "FILE", value_parser = parse_path)]
+    out: Option<PathBuf>,
+    /// The data directory of this host's broker, whose files are listed but not read [default: as the settings say].
+    #[arg(long, value_name = "DIR", value_parser = parse_path)]
+    data_dir: Option<PathBuf>,
+    /// The settings of this host's broker [default: /etc/ringmain/ringmain.toml if it is there].
+    #[arg(long, value_name = "FILE", value_parser = parse_path)]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// The list of a bundle. Fields may only be added: programs read them.
+#[derive(Serialize)]
+struct ListDocument<'a> {
+    version: &'static str,
+    made_at_ms: i64,
+    /// Whether nothing is missing.
+    complete: bool,
+    files: &'a [Entry],
+    missing: &'a [Missing],
+}
+
+/// The same, and where the bundle is.
+#[derive(Serialize)]
+struct BundleDocument<'a> {
+    path: &'a str,
+    bytes: u64,
+    #[serde(flatten)]
+    list: ListDocument<'a>,
+}
+
+/// Writes a bundle, and prints its list.
+pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Failure> {
+    let made_at = now();
+    let path = arguments.out.clone().unwrap_or_else(|| format!("{}.tar.gz", name(made_at)).into());
+    if path == Path::new("-") {
+        return Err(Failure::usage("a bundle is not written to stdout, where its list goes")
+            .hint("give --out a file"));
+    }
+    // Told before anybody has to wait. What keeps the file safe is how it is opened.
+    if fs::symlink_metadata(&path).is_ok() {
+        return Err(cannot_write(&path, &io::ErrorKind::AlreadyExists.into()));
+    }
+    // Once for all nodes: a password may come from stdin.
+    let security = arguments.broker.security()?;
+    let patience = arguments.broker.timeout.unwrap_or(PATIENCE_DEFAULT);
+    let mut contents = ask(&arguments.broker, &security, patience)?;
+    host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), patience);
+    let bytes = save(&path, &contents, made_at).map_err(|error| cannot_write(&path, &error))?;
+    let path = path.to_string_lossy();
+    match format {
+        Format::Json => {
+            write_document(&BundleDocument { path: &path, bytes, list: list(&contents, made_at) })
+        }
+        Format::Text => write_text(&format!("{}\nwrote {path}, {}\n", contents.render(), size(bytes))),
+    }
+}
+
+/// What brokers tell.
+fn ask(broker: &BrokerArguments, security: &Security, patience: Duration) -> Result<Contents, Failure> {
+    check_descriptors()?;
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| ClientError::Environment { reason: error.to_string() })?;
+    let mut contents = Contents::default();
+    runtime.block_on(async {
+        match nodes::gather(&mut contents, &broker.broker, security, patience).await {
+            Some(client) => cluster::gather(&mut contents, &client, patience).await,
+            None => contents.lack(
+                "topics, groups, transactions, users, permissions and quotas",
+                "no node could be asked",
+            ),
+        }
+    });
+    // A name server that does not answer must not keep the command from ending.
+    runtime.shutdown_background();
+    Ok(contents)
+}
+
+/// Of the folder in the archive, and of the file unless it is given another.
+fn name(made_at: TimestampMs) -> String {
+    format!("ringmain-bundle-{}", format_time(made_at).replace(['-', ':'], ""))
+}
+
+fn list(contents: &Contents, made_at: TimestampMs) -> ListDocument<'_> {
+    let Contents { files, missing } = contents;
+    ListDocument { version: VERSION, made_at_ms: made_at.get(), complete: missing.is_empty(), files, missing }
+}
+
+/// Writes a new file that only its owner can read, and returns its size. Half of one is removed.
+fn save(path: &Path, contents: &Contents, made_at: TimestampMs) -> io::Result<u64> {
+    let text = format!("Made by ringmain {VERSION} at {}.\n\n{}", format_time(made_at), contents.render());
+    let json = serde_json::to_string_pretty(&list(contents, made_at))? + "\n";
+    let lists = [("contents.txt", text.as_bytes()), ("contents.json", json.as_bytes())];
+    let files = contents.files.iter().map(|entry| (entry.name.as_str(), entry.text.as_bytes()));
+    let seconds = u64::try_from(made_at.get() / 1_000).unwrap_or(0);
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let written = archive::write(&file, &name(made_at), lists.into_iter().chain(files), seconds);
+    written.and_then(|()| file.sync_all()).and_then(|()| Ok(file.metadata()?.len())).inspect_err(|_| {
+        // The first error is the one to tell.
+        let _ = fs::remove_file(path);
+    })
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    let failure = if error.kind() == io::ErrorKind::AlreadyExists {
+        Failure::failed("file_exists", format!("{} is there already, and stays as it is", path.display()))
+    } else {
+        Failure::failed("cannot_write", format!("cannot write {}: {error}", path.display()))
+    };
+    failure.hint("name another file with --out")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_bundle_is_for_its_owner_alone_and_takes_the_place_of_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let [path, link, target] = ["a.tar.gz", "link", "target"].map(|name| directory.path().join(name));
+        let save = |path: &Path, at| save(path, &Contents::default(), TimestampMs(at));
+        let bytes = save(&path, 0).unwrap();
+        let first = fs::read(&path).unwrap();
+        assert_eq!(first.len() as u64, bytes);
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        symlink(&target, &link).unwrap();
+        for taken in [&path, &link] {
+            assert_eq!(save(taken, 5_000).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        }
+        assert!(fs::read(&path).unwrap() == first && !target.exists());
+    }
+
+    #[test]
+    fn its_name_has_the_time_and_no_colon_that_tar_would_take_for_a_host() {
+        assert_eq!(name(TimestampMs(61_000)), "ringmain-bundle-19700101T000101Z");
+    }
+}

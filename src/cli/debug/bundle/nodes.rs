@@ -1,0 +1,197 @@
+//! What each node tells of itself: those that were named, and all others that these know of.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ringmain_client::{Client, ClientError, Endpoint, Security};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE};
+use ringmain_wire::native::messages::StatsResponse;
+use tokio::task::JoinSet;
+
+use super::contents::Contents;
+use crate::cli::failure::Failure;
+use crate::cli::session::{connect_to, if_known};
+use crate::consumers::open_transactions;
+use crate::documents::{HealthDocument, InfoDocument, LayoutDocument};
+
+/// A node that has let us in.
+struct Visit {
+    client: Client,
+    cluster: Option<ClusterDescription>,
+    others: Vec<(NodeId, Endpoint)>,
+    report: Result<Report, Failure>,
+}
+
+/// What it has told of itself.
+struct Report {
+    stats: StatsResponse,
+    health: HealthDocument,
+    info: InfoDocument,
+    /// What is not in these, and why.
+    gaps: Vec<(&'static str, Failure)>,
+}
+
+/// The nodes that are in the bundle, by cluster: those that were named may not be of one.
+type Seen = BTreeSet<([u8; 16], NodeId)>;
+
+/// Adds all nodes. Returns a client of the one that is best asked about the whole cluster, if any lets us in.
+pub(super) async fn gather(
+    contents: &mut Contents,
+    brokers: &str,
+    security: &Security,
+    patience: Duration,
+) -> Option<Client> {
+    if brokers.contains('@') {
+        let why = "it may be a login, and was not used; give HOST:PORT alone, and log in with --user";
+        contents.lack("what stands before the @ in --broker", why);
+    }
+    let named = without_login(brokers)
+        .split(',')
+        .map(|address| (format!("the node at {address}"), address.to_owned()));
+    let mut visits = visit_all(contents, named.collect(), security, patience).await;
+
+    let answered: BTreeSet<NodeId> = visits.iter().filter_map(|(_, visit)| visit.node()).collect();
+    let known = visits.iter().flat_map(|(_, visit)| &visit.others);
+    let others: BTreeMap<NodeId, String> = known
+        .filter(|(node, _)| !answered.contains(node))
+        .map(|(node, at)| (*node, without_login(&at.to_string()).to_owned()))
+        .collect();
+    let members = visits.iter().flat_map(|(_, visit)| &visit.cluster).flat_map(|cluster| &cluster.nodes);
+    let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
+    for node in members.iter().filter(|node| !answered.contains(node) && !others.contains_key(node)) {
+        let why = "no other node knows where clients reach it; if it runs, add its address to --broker";
+        contents.lack(&format!("node {node}"), why);
+    }
+    let others = others.into_iter().map(|(node, address)| (format!("node {node}"), address));
+    visits.extend(visit_all(contents, others.collect(), security, patience).await);
+
+    let has_controller =
+        |visit: &Visit| visit.cluster.as_ref().is_some_and(|cluster| cluster.controller != NO_NODE);
+    let best = visits.iter().find(|(_, visit)| has_controller(visit)).or(visits.first());
+    let client = best.map(|(_, visit)| visit.client.clone());
+    let mut seen = Seen::new();
+    for (what, visit) in visits {
+        match visit.report {
+            Ok(report) => add(contents, report, &mut seen),
+            Err(failure) => contents.lack(&what, &failure.words()),
+        }
+    }
+    client
+}
+
+/// What follows the last `@`, also of a list: a password may have commas. What no client is given cannot be in its errors.
+fn without_login(addresses: &str) -> &str {
+    addresses.rsplit_once('@').map_or(addresses, |(_, rest)| rest)
+}
+
+/// Asks nodes at once, each by what it is called and its address. They come back in the same order.
+async fn visit_all(
+    contents: &mut Contents,
+    nodes: Vec<(String, String)>,
+    security: &Security,
+    patience: Duration,
+) -> Vec<(String, Visit)> {
+    let mut visiting = JoinSet::new();
+    for (place, (what, address)) in nodes.into_iter().enumerate() {
+        let security = security.clone();
+        visiting.spawn(async move { (place, what, Visit::pay(&address, security, patience).await) });
+    }
+    let mut outcomes = visiting.join_all().await;
+    outcomes.sort_by_key(|(place, ..)| *place);
+    let mut visits = Vec::new();
+    for (_, what, outcome) in outcomes {
+        match outcome {
+            Ok(visit) => visits.push((what, visit)),
+            Err(failure) => contents.lack(&what, &failure.words()),
+        }
+    }
+    visits
+}
+
+impl Visit {
+    async fn pay(address: &str, security: Security, patience: Duration) -> Result<Self, Failure> {
+        let client = connect_to(address, security, patience).await?;
+        let (stats, stages, cluster, drivers, layout, others, open) = tokio::join!(
+            client.stats(),
+            client.stages(),
+            client.describe_cluster(),
+            client.drivers(),
+            client.layout(false),
+            client.other_nodes(),
+            open_transactions(&client),
+        );
+        let mut gaps = Vec::new();
+        let stages = told("latencies", stages, &mut gaps).map(|stages| stages.of_all_shards());
+        let cluster = told("view of the cluster", cluster, &mut gaps);
+        let drivers = told("drivers", drivers, &mut gaps).unwrap_or_default();
+        let layout = told("racks and moves", layout, &mut gaps);
+        let others = told("addresses of other nodes", others, &mut gaps).unwrap_or_default();
+        let report = stats.map_err(Failure::from).map(|stats| {
+            let info = InfoDocument::new(&stats, stages.as_deref(), cluster.as_ref(), &drivers);
+            let info = InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info };
+            let under_way = layout.unwrap_or_default().under_way;
+            let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
+            Report { stats, health: health.with_transactions(open), info, gaps }
+        });
+        Ok(Self { client, cluster, others, report })
+    }
+
+    fn node(&self) -> Option<NodeId> {
+        let reported = self.report.as_ref().ok().map(|report| report.stats.node);
+        reported.or(self.cluster.as_ref().map(|cluster| cluster.node))
+    }
+}
+
+/// An answer, if there is one. What a node of an older release cannot be asked is no gap.
+fn told<T>(
+    what: &'static str,
+    answer: Result<T, ClientError>,
+    gaps: &mut Vec<(&'static str, Failure)>,
+) -> Option<T> {
+    if_known(answer).unwrap_or_else(|error| {
+        gaps.push((what, error.into()));
+        None
+    })
+}
+
+fn add(contents: &mut Contents, Report { stats, health, info, gaps }: Report, seen: &mut Seen) {
+    let Some(folder) = folder(stats.cluster_id, stats.node, seen) else { return };
+    contents.add(&format!("{folder}/health.json"), "what is wrong, as this node sees it", Ok(health));
+    contents.add(&format!("{folder}/info.json"), "its version, counters, memory and latencies", Ok(info));
+    for (what, failure) in gaps {
+        contents.lack(&format!("{what} of node {}", stats.node), &failure.words());
+    }
+}
+
+/// Where the files of a node go; none if it has some already, by another address.
+fn folder(cluster: [u8; 16], node: NodeId, seen: &mut Seen) -> Option<String> {
+    let namesakes = seen.iter().filter(|(_, other)| *other == node).count();
+    seen.insert((cluster, node)).then(|| match namesakes {
+        0 => format!("nodes/{node}"),
+        _ => format!("nodes/{node}-{}", namesakes + 1),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_there_once_and_apart_from_those_of_its_number_in_other_clusters() {
+        let mut seen = Seen::new();
+        let folders = [(1, 0), (1, 0), (1, 1), (2, 0)]
+            .map(|(cluster, node)| folder([cluster; 16], NodeId(node), &mut seen));
+        assert_eq!(
+            folders.each_ref().map(Option::as_deref),
+            [Some("nodes/0"), None, Some("nodes/1"), Some("nodes/0-2")]
+        );
+    }
+
+    #[test]
+    fn nothing_before_an_at_sign_is_kept() {
+        for given in ["a:1,b:2", "ann:secret@a:1,b:2", "ann:12,se@cret@a:1,b:2"] {
+            assert_eq!(without_login(given), "a:1,b:2");
+        }
+    }
+}
