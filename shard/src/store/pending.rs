@@ -296,7 +296,7 @@ impl Pending {
             self.groups.push_back(PendingGroup {
                 sequence,
                 started: Mono::default(),
-                entries: Vec::new(),
+                entries: core::mem::take(&mut self.spare),
                 duplicates: Vec::new(),
             });
         }
