@@ -47,6 +47,8 @@ pub(super) struct Node {
     flipped: bool,
     /// In these groups, which were durable for certain: no start may take that for a torn tail.
     rotten: Vec<Group>,
+    /// Partitions that lacked a segment at a start that told of rot. They lack it still when those logs are gone.
+    unreadable: Vec<PartitionId>,
     /// A start since the node last served has told of a cut.
     cut_told: bool,
     /// An operation on the disk has failed in this start.
@@ -266,7 +268,13 @@ impl World {
             }
             match stored::batches(&self.disk, partition, partition.high_watermark()) {
                 Ok(stored) => self.checker.check_contents(partition, &stored, true, rot_reported)?,
-                Err(_) if partition.is_damaged() && rot_reported => self.checker.handle_unreadable(partition),
+                Err(_)
+                    if partition.is_damaged()
+                        && (rot_reported || self.node.unreadable.contains(&partition.id())) =>
+                {
+                    self.node.unreadable.push(partition.id());
+                    self.checker.handle_unreadable(partition);
+                }
                 Err(gone) => return Err(gone),
             }
         }
