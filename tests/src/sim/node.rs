@@ -48,7 +48,7 @@ pub(super) struct Node {
     /// In these groups, which were durable for certain: no start may take that for a torn tail.
     rotten: Vec<Group>,
     /// Partitions that lacked a segment at a start that told of rot. They lack it still when those logs are gone.
-    unreadable: Vec<PartitionId>,
+    pub(super) unreadable: Vec<PartitionId>,
     /// A start since the node last served has told of a cut.
     cut_told: bool,
     /// An operation on the disk has failed in this start.

@@ -350,6 +350,8 @@ impl World {
                 self.met.indexes_mended += u64::from(index_damage.is_some() && is_hit);
             }
             Err(Unsound::Cancelled) => self.met.inspections_cancelled += 1,
+            Err(Unsound::Failed { error, .. })
+                if error.is_missing() && self.node.unreadable.contains(&request.partition) => {}
             Err(Unsound::Failed { error: FileError::Failed(_), path }) => {
                 if self.plan.read_errors == 0 && self.plan.disk_errors == 0 {
                     return broken(format!("{request} cannot be inspected for {path}, and no disk failed"));
