@@ -1,7 +1,7 @@
 //! The broker process: what each shard does, how a node starts, and the command line.
 //!
 //! Must never import: io_uring or glommio by name; only `ringmain-shard` knows them. What is logic here (`host`, `data`,
-//! `metadata`, `groups`, `native`, `kafka`, and `boot` but for `boot::disk`) imports no sockets, files, clocks, randomness or threads
+//! `metadata`, `groups`, `hot`, `native`, `kafka`, and `boot` but for `boot::disk`) imports no sockets, files, clocks, randomness or threads
 //! either.
 
 pub mod access;
@@ -20,6 +20,7 @@ mod consumers;
 mod data;
 mod documents;
 mod gateway;
+mod hot;
 mod native;
 mod plural;
 pub mod transactions;

@@ -16,6 +16,19 @@ pub(crate) fn agreeing<N: Copy + PartialEq + From<u8>>(
     if count == N::from(1_u8) { one } else { several }
 }
 
+/// A whole number with commas between its thousands.
+pub(crate) fn grouped(number: impl Into<u128>) -> String {
+    let digits = number.into().to_string();
+    let mut text = String::new();
+    for (place, digit) in digits.chars().enumerate() {
+        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
 /// Bytes with the largest binary unit of which there is at least one, to a tenth.
 pub(crate) fn size(bytes: u64) -> String {
     let units = [("TiB", 40_u32), ("GiB", 30), ("MiB", 20), ("KiB", 10)];

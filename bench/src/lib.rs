@@ -12,6 +12,7 @@ mod clock;
 pub mod compare;
 mod events;
 mod figures;
+pub mod flash_sale;
 pub mod generator;
 pub mod host;
 pub mod latency;

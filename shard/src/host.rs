@@ -28,6 +28,9 @@ pub trait Host {
     /// A turn is over that lasted from `began` to `ended`: nobody was served meanwhile.
     fn handle_turn(&mut self, _began: Mono, _ended: Mono) {}
 
+    /// The loop has not slept for so long, in turns and between them.
+    fn handle_work(&mut self, _took: core::time::Duration) {}
+
     /// When `finish_turn` is wanted next if nothing happens before.
     fn deadline(&self) -> Option<Mono>;
 }

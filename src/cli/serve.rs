@@ -118,6 +118,9 @@ pub(super) struct ServeArguments {
     /// Whether log files full of large batches stay as segments, instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
+    /// Whether producers of a hot partition wait, so that other partitions of its shard need not [default: true].
+    #[arg(long, value_name = "true|false", value_parser = checked("storage.push_back"))]
+    push_back: Option<String>,
     /// How fast each shard reads old records for copies on other nodes that lack them, in bytes a second [default: 32MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("cluster.catch_up_rate"))]
     catch_up_rate: Option<String>,
@@ -180,7 +183,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     }
     setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
-    setup = connections::limit(setup, &values)?;
+    setup = connections::limit(setup, &values)?.with_push_back(values.get("storage.push_back", parse_bool)?);
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
@@ -271,6 +274,7 @@ impl ServeArguments {
             ("storage.groups_in_flight", &self.groups_in_flight),
             ("storage.group_size", &self.group_size),
             ("storage.write_once", &self.write_once),
+            ("storage.push_back", &self.push_back),
             ("storage.scrub_rate", &self.scrub_rate),
             ("storage.scrub_every", &self.scrub_every),
         ];

@@ -24,6 +24,7 @@ mod forwarding;
 mod founding;
 pub(crate) mod growth;
 pub(crate) mod health;
+mod heat;
 mod held;
 mod inquiry;
 pub(crate) mod knowledge;
@@ -206,6 +207,8 @@ impl ShardHost {
             Kind::Records => self.handle_records_on(frame, effects),
             Kind::AskReplicas => self.handle_replicas_asked(from, frame),
             Kind::Replicas => self.handle_replicas_report(frame),
+            Kind::AskHeat => self.handle_heat_asked(from, frame),
+            Kind::HeatTold => self.handle_heat_report(frame),
             Kind::Clock => self.handle_clock(now, from, frame),
             Kind::Listens => self.handle_listens(from, Listener::Kafka, frame),
             Kind::ListensTls => self.handle_listens(from, Listener::KafkaTls, frame),

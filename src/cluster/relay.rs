@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::cluster::PartitionReplicas;
+use ringmain_wire::native::hot::ShardHeat;
 
 use super::remote::{RemoteRequest, asker_of};
 use crate::host::ShardHost;
@@ -37,6 +38,8 @@ pub enum Relayed {
     Replicas(Vec<PartitionReplicas>),
     /// The frame for a client that has asked about groups.
     Group(Bytes),
+    /// What takes most of a shard.
+    Heat(ShardHeat),
 }
 
 impl ShardHost {
@@ -65,10 +68,12 @@ impl ShardHost {
         match relayed {
             Relayed::Replicas(partitions) => self.handle_replicas_told(request, partitions),
             Relayed::Group(frame) => self.handle_group_told(request, frame),
+            Relayed::Heat(heat) => self.handle_heat_told(request, Some(heat)),
             Relayed::Unanswered => {
                 // As if the other node knew nothing; the number is that of one of them.
                 self.handle_replicas_told(request, Vec::new());
                 self.handle_group_told(request, Bytes::new());
+                self.handle_heat_told(request, None);
             }
         }
     }

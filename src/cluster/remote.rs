@@ -35,6 +35,8 @@ pub(crate) enum RemoteRequest {
     },
     /// How the replicas of a topic stand, for a client's request.
     Replicas(RequestNumber),
+    /// What takes most of a shard, for a client's request.
+    Heat(RequestNumber),
     /// Records that have no copy here.
     Read(Place),
     /// Whether more of a partition is committed than the copy here knows. Nobody waits: it is remembered so that it is not asked again.
@@ -136,7 +138,10 @@ impl RemoteRequests {
     /// The shards that owe answers for which somebody waits.
     pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
         let is_awaited = |request: &RemoteRequest| {
-            !matches!(request, RemoteRequest::Watermark(_) | RemoteRequest::Replicas(_))
+            !matches!(
+                request,
+                RemoteRequest::Watermark(_) | RemoteRequest::Replicas(_) | RemoteRequest::Heat(_)
+            )
         };
         self.open.values().filter(move |(.., request)| is_awaited(request)).map(|&(to, ..)| to)
     }
@@ -199,6 +204,7 @@ impl ShardHost {
             RemoteRequest::Replicas(request) => {
                 self.handle_report(request, ShardReport::Replicas(Vec::new()));
             }
+            RemoteRequest::Heat(request) => self.handle_report(request, ShardReport::Heat(None)),
             RemoteRequest::Read(place) => self.handle_unread(number, place, effects),
             RemoteRequest::Watermark(partition) => {
                 if let Some(cluster) = &mut self.cluster {

@@ -120,6 +120,9 @@ impl ShardHost {
                 self.handle_produced(now.mono, number, place, Err(error));
                 continue;
             }
+            if !is_portion {
+                self.push_back(now.mono, from.connection, partition, batch.len());
+            }
             let owner = self.owner(partition);
             if owner == here || is_too_large(batch) {
                 let Begun { result, append_time, log_start } = self.produce_for_sender(
@@ -195,7 +198,7 @@ impl ShardHost {
             let waiting = Waiting::RemoteProduce(RemoteProduce { shard, request, parts, missing });
             assert_eq!(self.requests.insert(waiting), number, "its tickets name it");
         } else {
-            let mail = Mail::Produced { request, parts, sent: now.mono };
+            let mail = Mail::Produced { request, parts, pace: self.hot.pace(), sent: now.mono };
             effects.push(Effect::Mail { to: shard, mail });
         }
     }
@@ -262,7 +265,8 @@ impl ShardHost {
             && let Some(Waiting::RemoteProduce(producing)) = self.requests.remove(number)
         {
             let RemoteProduce { shard, request, parts, .. } = producing;
-            effects.push(Effect::Mail { to: shard, mail: Mail::Produced { request, parts, sent: now } });
+            let mail = Mail::Produced { request, parts, pace: self.hot.pace(), sent: now };
+            effects.push(Effect::Mail { to: shard, mail });
         }
     }
 
@@ -402,9 +406,12 @@ impl ShardHost {
         };
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
-        let batch = (&header, batch);
+        let (bytes, batch) = (batch.len(), (&header, batch));
         let result = match self.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
-            ProduceOutcome::Waiting => None,
+            ProduceOutcome::Waiting => {
+                self.note_written(now.mono, partition, header.records, bytes);
+                None
+            }
             ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),
             ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.refuse_without_room())),
             ProduceOutcome::Refused(code) => Some(Err(code.into())),

@@ -4,11 +4,12 @@
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
-use ringmain_wire::batch::{BatchError, RecordCheck, RecordFacts};
+use ringmain_wire::batch::{BatchError, BatchHeader, RecordCheck, RecordFacts};
 use ringmain_wire::ids::TimestampMs;
 
 use super::timestamps::{TimeLimits, WrongTime};
 use super::{PartError, RefusedRecord};
+use crate::hot::keys::Sample;
 
 /// More are counted and not named: what is told of a batch takes no more memory than a small one.
 const REFUSED_NAMED_MAX: usize = 1_000;
@@ -33,6 +34,7 @@ pub(super) struct RecordRules {
 #[derive(Debug, Default)]
 pub(crate) struct RecordJudge {
     check: RecordCheck,
+    sample: Sample,
     /// When the last batch came, and what those that came then have left of [`SPARE_BYTES`].
     spare: Option<(Mono, usize)>,
 }
@@ -59,6 +61,11 @@ struct Refused {
 }
 
 impl RecordJudge {
+    /// Some keys of the batch that was judged last.
+    pub(crate) fn sample(&self) -> &Sample {
+        &self.sample
+    }
+
     /// Reads over the records of a batch whose header and checksum are right, and that came at `now`. Gives the newest time among
     /// them.
     ///
@@ -74,7 +81,9 @@ impl RecordJudge {
         let usual_bytes = batch.len().saturating_mul(USUAL_RATIO);
         let bytes_max = (usual_bytes + spare_bytes).min(DECOMPRESSED_BYTES_MAX);
         let mut refused = Refused::of(batch);
-        let newest = self.check.check(batch, bytes_max, |record| {
+        self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
+        let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
+            self.sample.offer(record.place, whole.key);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.place, fault);
             }

@@ -37,6 +37,22 @@ impl Schema for JsonBytes<'_> {
     }
 }
 
+/// The same, owned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OwnedBytes(pub(crate) Option<Vec<u8>>);
+
+impl Serialize for OwnedBytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        JsonBytes(self.0.as_deref()).serialize(serializer)
+    }
+}
+
+impl Schema for OwnedBytes {
+    fn schema() -> Value {
+        JsonBytes::schema()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,9 +2,10 @@
 
 use ringmain_client::TransactionDescription;
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
+use ringmain_wire::native::hot::HotResponse;
 use ringmain_wire::native::messages::{ShardStats, StatsResponse};
 
-use super::{TransactionDocument, answers};
+use super::{HotDocument, TransactionDocument, answers};
 use crate::cluster::behind::of_counter;
 use crate::cluster::health::{catching_up_words, full_disk_words, leaderless_words, under_replicated_words};
 use crate::plural::{agreeing, counted};
@@ -23,6 +24,10 @@ answers! {
         /// Nodes that are leaving and partitions that are moving, and what that waits for, in words.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         under_way: Vec<String>,
+        /// Partitions of the cluster that get more than their shards can take, and what helps, in words. Nothing is broken, so they leave
+        /// the node healthy.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        hot: Vec<String>,
     }
 
     /// A node of the cluster.
@@ -43,6 +48,11 @@ impl HealthDocument {
         Self { healthy: self.problems.is_empty(), ..self }
     }
 
+    /// The same with hot partitions, and with their keys as far as these were told.
+    pub(crate) fn with_hot(self, told: Option<HotResponse>) -> Self {
+        Self { hot: told.map_or_else(Vec::new, |told| HotDocument::new(told).in_short()), ..self }
+    }
+
     pub(crate) fn new(stats: &StatsResponse, cluster: Option<&ClusterDescription>) -> Self {
         let reported = cluster.iter().flat_map(|cluster| &cluster.problems).cloned();
         let is_reported = cluster.is_some();
@@ -59,6 +69,7 @@ impl HealthDocument {
             problems,
             nodes: cluster.iter().flat_map(|cluster| &cluster.nodes).map(PeerDocument::new).collect(),
             under_way: Vec::new(),
+            hot: Vec::new(),
         }
     }
 }

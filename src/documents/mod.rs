@@ -4,6 +4,7 @@ mod acl;
 mod bytes;
 mod group;
 mod health;
+mod hot;
 mod layout;
 mod node;
 mod quota;
@@ -19,6 +20,7 @@ pub(crate) use self::group::{
     DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, SeekDocument,
 };
 pub(crate) use self::health::HealthDocument;
+pub(crate) use self::hot::{BusyDocument, HotDocument};
 pub(crate) use self::layout::{LayoutDocument, LossDocument};
 pub(crate) use self::node::{InfoDocument, StageDocument};
 pub(crate) use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};

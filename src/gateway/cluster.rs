@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use ringmain_client::Client;
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::messages::StageLatency;
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +17,7 @@ use super::live::{self, Watching};
 use super::problem::Problem;
 use super::{App, traffic};
 use crate::consumers::open_transactions;
-use crate::documents::{HealthDocument, InfoDocument, answers};
+use crate::documents::{HealthDocument, HotDocument, InfoDocument, answers};
 
 /// What rates are measured over at least.
 const MEASURED_OVER: Duration = Duration::from_secs(1);
@@ -83,7 +84,21 @@ pub(super) async fn health(
     live::answer(app, by, watching, |caller| async move {
         let client = caller.here.client().await?;
         let (stats, cluster) = tokio::try_join!(client.stats(), client.describe_cluster())?;
-        Ok(HealthDocument::new(&stats, Some(&cluster)).with_transactions(open_transactions(client).await))
+        let (open, hot) =
+            tokio::join!(open_transactions(client), client.hot_partitions(HotRequest::default()));
+        Ok(HealthDocument::new(&stats, Some(&cluster)).with_transactions(open).with_hot(Some(hot?)))
+    })
+    .await
+}
+
+/// `GET /v1/cluster/hot`.
+pub(super) async fn hot(
+    State(app): State<Arc<App>>,
+    by: By,
+    watching: Watching,
+) -> Result<Response, Problem> {
+    live::answer(app, by, watching, |caller| async move {
+        Ok(HotDocument::new(caller.here.client().await?.hot_partitions(HotRequest::default()).await?))
     })
     .await
 }

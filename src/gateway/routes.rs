@@ -19,7 +19,7 @@ use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
 use super::{App, cluster, console, health, metrics, openapi, traffic};
 use crate::documents::{
     DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument,
-    HealthDocument, InfoDocument, Schema, SeekDocument, TopicDocument, TopicsDocument,
+    HealthDocument, HotDocument, InfoDocument, Schema, SeekDocument, TopicDocument, TopicsDocument,
 };
 
 /// The type of most bodies.
@@ -68,6 +68,17 @@ pub(super) const ROUTES: &[Route] = &[
         gives: (&[200], HealthDocument::schema),
         refuses: &[],
         by: || get(cluster::health),
+    },
+    Route {
+        method: "get",
+        path: "/v1/cluster/hot",
+        does: "The busiest partitions and their keys, which of them are hot, and what helps, as `ringmain topic hot` shows it.",
+        query: &[],
+        headers: &[],
+        takes: &[],
+        gives: (&[200], HotDocument::schema),
+        refuses: &[],
+        by: || get(cluster::hot),
     },
     Route {
         method: "get",

@@ -4,6 +4,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
@@ -13,6 +14,7 @@ use crate::data::fetch_post::FetchPost;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetWanted, ProducedPart};
 use crate::groups::host::GroupPost;
+use crate::hot::Pace;
 use crate::metadata::controller::Command;
 use crate::metadata::post::MetadataPost;
 use crate::transactions::TransactionPost;
@@ -60,6 +62,11 @@ pub enum Question {
     },
     /// What has no leader.
     Loss,
+    /// Which partitions take most of its work.
+    Heat {
+        /// Other nodes are not asked.
+        this_node_only: bool,
+    },
 }
 
 /// What a shard says about itself.
@@ -83,6 +90,8 @@ pub enum ShardReport {
     Layout(Box<LayoutResponse>),
     /// Answers [`Question::Loss`], for the copies that it has; whether it is the first shard, which knows the rest.
     Loss(Box<RecoverResponse>, bool),
+    /// Answers [`Question::Heat`]; none for a shard of another node that has not.
+    Heat(Option<ShardHeat>),
 }
 
 /// How the metadata log stands.
@@ -116,6 +125,8 @@ pub enum Mail {
         request: RequestNumber,
         /// What became of them, with their places in the request.
         parts: Vec<(u32, ProducedPart)>,
+        /// What you may let through for my hot partitions, while they are pushed back.
+        pace: Option<Pace>,
         /// When.
         sent: Mono,
     },

@@ -28,6 +28,7 @@ pub(crate) mod permissions;
 pub(crate) mod phase;
 pub(crate) mod post;
 pub(crate) mod protocol;
+pub(crate) mod releasing;
 pub(crate) mod reply;
 pub(crate) mod requester;
 pub(crate) mod requests;
@@ -45,8 +46,8 @@ pub(crate) mod testing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
 use ringmain_shard::host::Host;
@@ -64,11 +65,11 @@ use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
 use crate::cluster::health::full_disk_words;
 use crate::data::PartError;
-use crate::data::fetch_post::FetchPost;
 use crate::data::list_offsets::Lookings;
 use crate::data::order::Refusals;
 use crate::data::records::RecordJudge;
 use crate::groups::host::Groups;
+use crate::hot::Hot;
 use crate::kafka::{KafkaSettings, Portions, Seeking};
 use crate::metadata::adjusting::Adjusting;
 use crate::metadata::leaving::Leaving;
@@ -180,6 +181,7 @@ pub struct ShardHost {
     pub(crate) login_desk: LoginDesk,
     pub(crate) audit: Audit,
     pub(crate) throttling: Throttling,
+    pub(crate) hot: Hot,
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
     pub(crate) transactions: Transactions,
@@ -242,6 +244,7 @@ impl ShardHost {
             login_desk: LoginDesk::default(),
             audit: Audit::default(),
             throttling: Throttling::new(identity.shards),
+            hot: Hot::new(identity.shards),
             life: Life::Serving,
             kafka: KafkaSettings::default(),
             transactions: Transactions::new(identity.shards),
@@ -303,7 +306,8 @@ impl ShardHost {
                 self.stages.handle_mail(now.mono, sent);
                 self.handle_sent_by_shard(now, (from, request), acks, batches, effects);
             }
-            Mail::Produced { request, parts, sent } => {
+            Mail::Produced { request, parts, pace, sent } => {
+                self.hot.handle_pace(now.mono, from, pace);
                 self.stages.handle_mail(now.mono, sent);
                 self.peers.handle_over(from, Asking::Produce);
                 self.handle_produced_there(now.mono, request, parts);
@@ -408,51 +412,6 @@ impl ShardHost {
         self.faults.note_clock(self.identity.shard, self.store.held_back());
         self.poll_former_logs(effects);
     }
-
-    fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let sent = connection.handle_sent(now);
-        for times in sent.iter().filter_map(|sending| sending.times) {
-            self.stages.handle_replied(now, times);
-        }
-        self.release(sent.into_iter().map(|sending| sending.owner).zip(segments));
-        self.resumed.push(id);
-    }
-
-    fn handle_closed(&mut self, id: ConnectionId, unsent: Vec<Bytes>, effects: &mut Effects<Mail>) {
-        let Some(mut connection) = self.connections.remove(&id) else { return };
-        self.login_desk.seating.handle_closed(id);
-        self.frame_room.give_back(id);
-        self.congestion.forget(id);
-        self.portions.forget(id);
-        self.seeking.forget(id);
-        self.throttling.forget(id, connection.standing.muted_until);
-        let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
-        let queued: Vec<_> =
-            connection.unsent_answers().map(|segment| (segment.owner, segment.bytes)).collect();
-        let fetch = connection.fetch();
-        self.release(owners.zip(unsent).chain(queued));
-        if let Some(fetch) = fetch {
-            self.give_up_fetch(fetch, effects);
-        }
-    }
-
-    /// Gives memory back to the shards that own it. What was made for an answer is simply dropped.
-    pub(crate) fn release(&mut self, segments: impl Iterator<Item = (Option<ShardId>, Bytes)>) {
-        let mut foreign: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
-        for (owner, bytes) in segments {
-            match owner {
-                None => {}
-                Some(owner) if owner == self.identity.shard => self.lending.give_back(bytes.len()),
-                Some(owner) => foreign.entry(owner).or_default().push(bytes),
-            }
-        }
-        for (to, segments) in foreign {
-            self.peers.fetch_post.push(to, FetchPost::Release { segments });
-            // One fetch a shard is in one answer at most, so this ends exactly one.
-            self.peers.handle_over(to, Asking::Fetch);
-        }
-    }
 }
 
 impl Host for ShardHost {
@@ -513,6 +472,7 @@ impl Host for ShardHost {
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
         self.poll_listings(now.mono);
+        self.poll_heat(now.mono);
         self.unmute(now.mono);
         self.resume_connections(now, effects);
         self.resume_producers(now, effects);
@@ -563,6 +523,10 @@ impl Host for ShardHost {
 
     fn handle_turn(&mut self, began: Mono, ended: Mono) {
         self.turns.handle(began, ended);
+    }
+
+    fn handle_work(&mut self, took: Duration) {
+        self.hot.handle_work(took);
     }
 
     fn deadline(&self) -> Option<Mono> {

@@ -5,6 +5,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{MemoryOwner, StoreCounters};
 use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
 
@@ -39,6 +40,7 @@ pub(crate) struct ShardReports {
     pub(crate) metadata: MetadataLog,
     pub(crate) layout: Box<LayoutResponse>,
     pub(crate) loss: Box<RecoverResponse>,
+    pub(crate) heat: Vec<ShardHeat>,
 }
 
 /// What is counted in one way through all partitions.
@@ -90,6 +92,7 @@ impl ShardHost {
         let elsewhere = match question {
             Question::Replicas(topic) => self.ask_replicas(number, topic),
             Question::Quorum => self.ask_replicas(number, TopicId::METADATA),
+            Question::Heat { this_node_only: false } => self.ask_heat(number),
             _ => 0,
         };
         let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -122,6 +125,7 @@ impl ShardHost {
             ShardReport::Cluster(cluster) => gather.reports.cluster = cluster,
             ShardReport::Drivers(drivers) => gather.reports.drivers = drivers,
             ShardReport::Sizes(sizes) => gather.reports.sizes.extend(sizes),
+            ShardReport::Heat(heat) => gather.reports.heat.extend(heat),
             ShardReport::Quorum(log) => gather.reports.metadata = log,
             ShardReport::Layout(layout) => gather.reports.layout = layout,
             ShardReport::Loss(mut loss, is_first) => {
@@ -147,6 +151,7 @@ impl ShardHost {
     pub(crate) fn report(&self, question: Question) -> ShardReport {
         match question {
             Question::Stats => ShardReport::Stats(self.stats_here()),
+            Question::Heat { .. } => ShardReport::Heat(Some(self.heat_here())),
             Question::Sizes => ShardReport::Sizes(self.sizes()),
             Question::Stages => {
                 ShardReport::Stages(self.stages.tell(self.identity.shard, self.store.stages()))
@@ -307,6 +312,7 @@ impl ShardHost {
         let counters = counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value });
         // Behind those that all shards have.
         counters
+            .chain(self.heat_counters())
             .chain(self.connection_counters())
             .chain(self.room_counter())
             .chain(self.encryption_counters())

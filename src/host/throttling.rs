@@ -164,22 +164,32 @@ impl ShardHost {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.standing.wait = wait;
         if !wait.is_zero() {
-            let throttling = &mut self.throttling;
-            throttling.forget(id, connection.standing.muted_until.replace(now + wait));
-            if throttling.muted.is_empty() {
-                throttling.edition = self.catalog.quotas().edition();
-            }
-            throttling.muted.insert((now + wait, id));
-            throttling.throttled += 1;
-            throttling.waited += wait;
+            self.throttling.throttled += 1;
+            self.throttling.waited += wait;
+            self.mute_until(id, now + wait);
         }
     }
 
-    /// What a Kafka client is told of its wait: never 0 where there is one.
+    /// A connection is not read until then at least.
+    pub(crate) fn mute_until(&mut self, id: ConnectionId, until: Mono) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let (throttling, muted_until) = (&mut self.throttling, &mut connection.standing.muted_until);
+        let until = muted_until.map_or(until, |before| before.max(until));
+        throttling.forget(id, muted_until.replace(until));
+        if throttling.muted.is_empty() {
+            throttling.edition = self.catalog.quotas().edition();
+        }
+        throttling.muted.insert((until, id));
+    }
+
+    /// What a Kafka client is told of its wait for a quota, never 0 where there is one; or of what is left of that for a hot partition.
     pub(crate) fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
-        let connection = if self.has_quotas() { self.connections.get(&id) } else { None };
-        let wait = connection.map_or(Duration::ZERO, |connection| connection.standing.wait);
-        i32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)
+        let may_wait = self.has_quotas() || self.hot.is_pushing_back();
+        let Some(connection) = may_wait.then(|| self.connections.get(&id)).flatten() else { return 0 };
+        let for_quota = if self.has_quotas() { connection.standing.wait } else { Duration::ZERO };
+        let muted_until = connection.standing.muted_until.filter(|_| self.hot.is_pushing_back());
+        let left = muted_until.map_or(Duration::ZERO, |until| until.since(self.stages.event_began()));
+        i32::try_from(for_quota.as_nanos().div_ceil(1_000_000).max(left.as_millis())).unwrap_or(i32::MAX)
     }
 
     /// Connections are read again whose time is over; all of them when quotas have changed, which theirs may have.

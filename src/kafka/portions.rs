@@ -145,6 +145,7 @@ impl ShardHost {
                 return Flow::Wait;
             }
         }
+        parts.iter().for_each(|part| self.push_back(asked.now.mono, id, part.partition, part.batch.len()));
         self.charge_produced(asked.now.mono, id, asked.body.len());
         self.answer_portions(asked.now.mono, id);
         Flow::Next

@@ -5,6 +5,7 @@ mod errors;
 mod fetch;
 mod groups;
 mod hello;
+mod hot;
 mod layout;
 mod leaders;
 mod list_acls;
@@ -170,6 +171,7 @@ impl ShardHost {
             Some(Api::Drivers) => self.native_of_first(from, frame, Question::Drivers, effects),
             Some(Api::DescribeReplicas) => self.native_describe_replicas(from, frame, effects),
             Some(Api::TopicSizes) => self.native_topic_sizes(from, frame, effects),
+            Some(Api::HotPartitions) => self.native_hot(from, frame, effects),
             Some(Api::Metadata | Api::Leaders) => self.native_metadata(from, frame),
             Some(Api::ListTopics) => self.native_list_topics(from, frame),
             Some(Api::DescribeTopic) => self.native_describe_topic(from, frame),

@@ -75,6 +75,7 @@ const fn need_of(api: Api) -> Need {
         | Api::EndTransaction
         | Api::AbortTransaction
         | Api::ListTransactions
+        | Api::HotPartitions
         | Api::TopicSizes => Need::Named,
     }
 }

@@ -290,9 +290,11 @@ fn each_api_needs_its_permission_and_no_other() {
     let all = [about_topics(), about_groups(), about_transactions(), about_the_cluster()].concat();
     // Lists leave out what may not be seen, greetings are for everybody, and the gateway of the node shows that it is that.
     let of_gateway = [Api::Vouch, Api::CheckPassword];
-    let of_nobody =
-        [&[Api::TopicSizes, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..], &of_gateway]
-            .concat();
+    let of_nobody = [
+        &[Api::TopicSizes, Api::HotPartitions, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..],
+        &of_gateway,
+    ]
+    .concat();
     for &api in Api::ALL {
         assert!(of_nobody.contains(&api) || all.iter().any(|asked| asked.0 == api), "{api} is not tried");
     }

@@ -129,6 +129,9 @@ impl ShardHost {
             }),
             Question::Stages => form.encode(&StagesResponse { shards: reports.stages }),
             Question::Sizes => form.encode(&self.topic_sizes(from, reports.sizes)),
+            Question::Heat { this_node_only } => {
+                form.encode(&self.hot_partitions(from, this_node_only, reports.heat))
+            }
             Question::Quorum => unreachable!("no native client asks for that"),
         }
     }

@@ -37,6 +37,7 @@ pub struct Setup {
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
+    pub(super) pushes_back: bool,
     pub(super) connection_limits: ConnectionLimits,
     /// Its number is the one that its data directory has, or that a cluster gives it.
     pub(super) takes_any_id: bool,
@@ -102,6 +103,7 @@ impl Setup {
             user_rules: None,
             kafka_tls: None,
             rack: None,
+            pushes_back: true,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             takes_any_id: false,
         }
@@ -251,6 +253,12 @@ impl Setup {
     #[must_use]
     pub fn with_login_lifetime(self, login_lifetime: Option<Duration>) -> Self {
         Self { login_lifetime, ..self }
+    }
+
+    /// The same; whether producers of a hot partition wait where other partitions share its shard. They do by default.
+    #[must_use]
+    pub fn with_push_back(self, pushes_back: bool) -> Self {
+        Self { pushes_back, ..self }
     }
 
     /// The same; who shows a certificate is the user that these rules make of its name. Clients show one where [`TlsSettings`] have

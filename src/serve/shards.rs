@@ -53,6 +53,7 @@ pub(super) struct Shard {
     pub(super) certificate: Option<Standing>,
     /// Room is kept there.
     pub(super) keeps_room: bool,
+    pub(super) pushes_back: bool,
     /// The same, from the root of the filesystem.
     pub(super) data_path: PathBuf,
     pub(super) driver: Choice,
@@ -183,6 +184,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         logins,
         certificate,
         keeps_room,
+        pushes_back,
         data_path,
         driver,
         direct_io,
@@ -226,6 +228,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_seats(seats, connections_max);
         host.set_driver(driver.runs_on());
         host.set_encryption(told);
+        host.set_push_back(pushes_back);
         if keeps_room {
             host.set_room_kept();
         }

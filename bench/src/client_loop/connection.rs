@@ -23,6 +23,8 @@ pub(crate) struct ConsumerLink {
     pub(crate) partitions: Vec<Partition>,
     /// Which reader its records count for.
     pub(crate) reader: usize,
+    /// The same number for all connections of one consumer.
+    pub(crate) consumer: usize,
 }
 
 pub(super) struct Connection {
@@ -34,6 +36,8 @@ pub(super) struct Connection {
     pub(super) is_lost: bool,
     /// What a consumer reads.
     pub(super) partitions: Vec<Partition>,
+    /// Which consumer it is of.
+    pub(super) consumer: usize,
     /// When something was acknowledged on it last, in nanoseconds since the run began.
     acknowledged_at: u64,
     /// The same as it was when the connection was lost, until something is acknowledged again.
@@ -67,7 +71,7 @@ impl Connection {
 
     pub(super) fn consumer(link: ConsumerLink) -> io::Result<Self> {
         let role = Role::Consuming { protocol: link.link.protocol, reader: link.reader };
-        Self::new(link.link.socket, role, link.partitions)
+        Ok(Self { consumer: link.consumer, ..Self::new(link.link.socket, role, link.partitions)? })
     }
 
     fn new(socket: Socket, role: Role, partitions: Vec<Partition>) -> io::Result<Self> {
@@ -77,6 +81,7 @@ impl Connection {
             watches_room: false,
             is_lost: false,
             partitions,
+            consumer: 0,
             acknowledged_at: 0,
             silent_since: None,
         })

@@ -8,6 +8,7 @@ mod error;
 mod pipe;
 mod reconnect;
 mod stop;
+mod working;
 
 use std::io;
 use std::num::NonZeroU64;
@@ -28,6 +29,7 @@ use connection::{Connection, Role, take_answered};
 pub use error::LoopError;
 use reconnect::Reconnector;
 pub use stop::Stop;
+use working::Working;
 
 /// Events taken from the kernel at once.
 const EVENTS_PER_WAIT: usize = 256;
@@ -144,6 +146,7 @@ struct Client<'a> {
     free_since: u64,
     ledger: Ledger,
     readers: Vec<ReaderState>,
+    working: Option<Working>,
     began: Stopwatch,
     /// No record is due at or after this, in nanoseconds since `began`.
     ends: u64,
@@ -196,6 +199,7 @@ impl<'a> Client<'a> {
             free_since: 0,
             ledger: Ledger::new(streams, measured_from, ends),
             readers,
+            working: load.consumer_rate.map(Working::new),
             began: Stopwatch::start(),
             ends,
             drained: ends + nanoseconds(load.drain),
@@ -218,7 +222,7 @@ impl<'a> Client<'a> {
             }
             self.resume_connections()?;
             self.start_consumers()?;
-            let wake = self.send_due()?;
+            let wake = self.send_due()?.min(self.send_worked_off()?);
             let now = self.now();
             if now >= self.ends && (now >= self.drained || self.is_complete()) {
                 return Ok(());
@@ -332,6 +336,15 @@ impl<'a> Client<'a> {
             next = due;
         }
         Ok(next.min(linger))
+    }
+
+    /// Has consumers ask for more that have worked off their records; when to look again.
+    fn send_worked_off(&mut self) -> Result<u64, LoopError> {
+        let now = if self.now() < self.ends { self.now() } else { u64::MAX };
+        while let Some(index) = self.working.as_mut().and_then(|working| working.poll_done(now)) {
+            self.flush(index)?;
+        }
+        Ok(self.working.as_ref().and_then(Working::deadline).unwrap_or(u64::MAX))
     }
 
     /// Sends the requests that a producer has and may send.
@@ -452,10 +465,11 @@ impl<'a> Client<'a> {
         let connection = &mut self.connections[index];
         let Role::Consuming { protocol, reader } = &mut connection.role else { return Ok(()) };
         let (state, ledger, run) = (&mut self.readers[*reader], &mut self.ledger, self.run);
-        let key_bytes = self.traffic.key_bytes();
+        let (key_bytes, mut records) = (self.traffic.key_bytes(), 0);
         connection.pipe.take_messages(|bytes, out| {
             let mut foreign = None;
             let taken = protocol.parse(bytes, out, &mut |partition, value| {
+                records += 1;
                 let stamp = Stamp::read(value).filter(|stamp| stamp.run == run);
                 if !stamp.is_some_and(|stamp| state.handle_record(&stamp, key_bytes, now, ledger)) {
                     foreign = Some(((partition.topic, partition.index), value.len()));
@@ -466,6 +480,10 @@ impl<'a> Client<'a> {
                 None => Ok(taken),
             }
         })?;
+        if let Some(working) = self.working.as_mut().filter(|_| records > 0 && state.part.measured) {
+            working.handle_records(now, self.ends, (connection.consumer, index), records);
+            return Ok(());
+        }
         self.flush(index)
     }
 

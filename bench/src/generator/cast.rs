@@ -113,9 +113,10 @@ fn connect_consumer<'a>(
     for &(partition, address) in places {
         by_address.entry(address).or_default().push(partition);
     }
+    let consumer = consumers.len();
     for (address, partitions) in by_address {
         let link = target.connect_consumer(address, &partitions)?;
-        consumers.push(ConsumerLink { link, partitions, reader });
+        consumers.push(ConsumerLink { link, partitions, reader, consumer });
     }
     Ok(())
 }

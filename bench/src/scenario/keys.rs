@@ -6,7 +6,7 @@ use std::str::FromStr;
 use rand_distr::{Distribution, Zipf};
 use serde::{Deserialize, Serialize};
 
-/// `none`, `uniform:COUNT`, `zipf:COUNT` or `zipf:COUNT:EXPONENT`, or `hot`.
+/// `none`, `uniform:COUNT`, `zipf:COUNT` or `zipf:COUNT:EXPONENT`, `hot`, `item` or `salted-item`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Keys {
@@ -24,6 +24,10 @@ pub enum Keys {
     },
     /// One key for all records, and so one partition of each topic.
     Hot,
+    /// The same with a key that people can read: `sale-item-123`.
+    Item,
+    /// That key with the number of its producer behind it.
+    SaltedItem,
 }
 
 impl Keys {
@@ -36,23 +40,50 @@ impl Keys {
                 let ranks = Zipf::new(count as f64, exponent);
                 Some(KeyChooser::Zipf(ranks.expect("count and exponent were checked when they were read")))
             }
-            Self::Hot => Some(KeyChooser::Uniform(1)),
+            Self::Hot | Self::Item => Some(KeyChooser::Uniform(1)),
+            Self::SaltedItem => Some(KeyChooser::OfProducer),
+        }
+    }
+
+    /// The key of that number, written into `room`. All of one kind are as long.
+    pub(crate) fn spell(self, number: u64, room: &mut KeyRoom) -> &[u8] {
+        const SALTED: &KeyRoom = b"sale-item-123-0000";
+        const SALT_DIGITS: usize = 4;
+        match self {
+            Self::Item => &SALTED[..SALTED.len() - SALT_DIGITS - 1],
+            Self::SaltedItem => {
+                *room = *SALTED;
+                for (digit, place) in room.iter_mut().rev().zip(0..).take(SALT_DIGITS) {
+                    *digit += (number / 10_u64.pow(place) % 10) as u8;
+                }
+                room
+            }
+            Self::None | Self::Uniform(_) | Self::Zipf { .. } | Self::Hot => {
+                let room = &mut room[..size_of::<u64>()];
+                room.copy_from_slice(&number.to_be_bytes());
+                room
+            }
         }
     }
 }
+
+/// Room for the longest key.
+pub(crate) type KeyRoom = [u8; 18];
 
 /// Draws the numbers of keys.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyChooser {
     Uniform(u64),
     Zipf(Zipf<f64>),
+    OfProducer,
 }
 
 impl KeyChooser {
-    pub(crate) fn choose(&self, random: &mut impl rand::Rng) -> u64 {
+    pub(crate) fn choose(&self, producer: usize, random: &mut impl rand::Rng) -> u64 {
         match self {
             Self::Uniform(count) => rand::RngExt::random_range(random, 0..*count),
             Self::Zipf(ranks) => ranks.sample(random) as u64,
+            Self::OfProducer => producer as u64,
         }
     }
 }
@@ -61,13 +92,18 @@ impl FromStr for Keys {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong =
-            || format!("{text:?}: expected none, uniform:COUNT, zipf:COUNT, zipf:COUNT:EXPONENT or hot");
+        let wrong = || {
+            format!(
+                "{text:?}: expected none, uniform:COUNT, zipf:COUNT, zipf:COUNT:EXPONENT, hot, item or salted-item"
+            )
+        };
         let count =
             |text: &str| text.parse().ok().filter(|count| (1..=1 << 40).contains(count)).ok_or_else(wrong);
         match *text.split(':').collect::<Vec<_>>() {
             ["none"] => Ok(Self::None),
             ["hot"] => Ok(Self::Hot),
+            ["item"] => Ok(Self::Item),
+            ["salted-item"] => Ok(Self::SaltedItem),
             ["uniform", keys] => count(keys).map(Self::Uniform),
             ["zipf", keys] => Ok(Self::Zipf { count: count(keys)?, exponent: 1.0 }),
             ["zipf", keys, exponent] => {
@@ -86,6 +122,8 @@ impl fmt::Display for Keys {
             Self::Uniform(count) => write!(out, "uniform:{count}"),
             Self::Zipf { count, exponent } => write!(out, "zipf:{count}:{exponent}"),
             Self::Hot => out.write_str("hot"),
+            Self::Item => out.write_str("item"),
+            Self::SaltedItem => out.write_str("salted-item"),
         }
     }
 }

@@ -13,8 +13,8 @@ use crate::target::Acks;
 pub use crate::traffic::Arrivals;
 use crate::traffic::{Load, Pace};
 pub use error::ScenarioError;
-pub(crate) use keys::KeyChooser;
 pub use keys::Keys;
+pub(crate) use keys::{KeyChooser, KeyRoom};
 pub(crate) use record_bytes::LengthChooser;
 pub use record_bytes::RecordBytes;
 
@@ -69,6 +69,10 @@ pub struct Scenario {
     pub producers: u32,
     /// Consumers that share the partitions between them.
     pub consumers: u32,
+    /// Records a second that each of them works off: it asks for more only then. `None`: as fast as they come. What is left when the
+    /// time is over is read at full speed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_rate: Option<f64>,
     /// How many times as many consumers there are: each such set reads everything.
     pub fan_out: u32,
     /// Consumers that begin to read from the start in the middle of the run, beside live traffic.
@@ -101,6 +105,7 @@ impl Default for Scenario {
             replicas: None,
             producers: 1,
             consumers: 0,
+            consumer_rate: None,
             fan_out: 1,
             catch_up_readers: 0,
             idle_connections: 0,
@@ -177,6 +182,11 @@ impl Scenario {
                 "producers times partitions",
                 "at most 1,048,576 where records have keys",
             ),
+            (
+                self.consumer_rate.is_none_or(|rate| (1.0..=1e8).contains(&rate)),
+                "consumer_rate",
+                "from 1 to 100,000,000",
+            ),
             (self.fan_out > 0, "fan_out", "at least 1"),
             (self.fan_out == 1 || self.consumers > 0, "fan_out", "left out where there are no consumers"),
             ((0.0..=3_600.0).contains(&self.warm_up_seconds), "warm_up_seconds", "from 0 to 3,600"),
@@ -235,6 +245,7 @@ impl Scenario {
             warm_up: Duration::from_secs_f64(self.warm_up_seconds),
             measured: Duration::from_secs_f64(self.duration_seconds),
             drain: DRAIN,
+            consumer_rate: self.consumer_rate,
         }
     }
 }

@@ -70,7 +70,7 @@ fn lengths_and_keys_are_drawn_as_they_were_described() {
     assert!((lengths.mean() - 1_090.0).abs() < 1e-6);
 
     let zipf = Keys::Zipf { count: 1_000, exponent: 1.0 }.chooser().unwrap();
-    let first = (0..10_000).filter(|_| zipf.choose(&mut random) == 1).count();
+    let first = (0..10_000).filter(|_| zipf.choose(0, &mut random) == 1).count();
     // The harmonic number of 1,000 is 7.49: the first of the keys has that part of all records.
     assert!((1_100..1_600).contains(&first), "{first}");
 }

@@ -38,4 +38,6 @@ pub(crate) struct Load {
     pub(crate) measured: Duration,
     /// How long to wait for the last answers, and for consumers to catch up.
     pub(crate) drain: Duration,
+    /// Records a second that each consumer works off, if it takes any time for them.
+    pub(crate) consumer_rate: Option<f64>,
 }

@@ -10,7 +10,6 @@ mod writer;
 use std::collections::VecDeque;
 
 use ringmain_wire::ids::TimestampMs;
-use ringmain_wire::partitioner::partition_for_key;
 
 use crate::clock::nanoseconds;
 use crate::scenario::Scenario;
@@ -235,13 +234,12 @@ impl Traffic {
 
     /// Notes a record; the stream that it belongs to.
     fn draw(&mut self, producer: usize, due: u64) -> usize {
-        let (key, value_bytes) = self.writer.draw();
+        let (key, value_bytes) = self.writer.draw(producer);
         let Producer { streams: (first, end), turn, .. } = self.producers[producer];
         let place = match key {
             Some(key) => {
                 let topic = (self.drawn % u64::from(self.topics)) as usize;
-                let partition = partition_for_key(&writer::key_bytes(key), self.partitions);
-                topic * self.partitions as usize + partition.get() as usize
+                topic * self.partitions as usize + self.writer.partition_of(key, self.partitions)
             }
             None => turn % (end - first),
         };

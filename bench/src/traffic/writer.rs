@@ -3,9 +3,10 @@
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::partitioner::partition_for_key;
 
 use super::Draft;
-use crate::scenario::{KeyChooser, LengthChooser, Scenario};
+use crate::scenario::{KeyChooser, KeyRoom, Keys, LengthChooser, Scenario};
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::target::Records;
 
@@ -17,6 +18,7 @@ const FILLER_BYTES: usize = 1 << 20;
 pub(super) struct Writer {
     run: u64,
     keys: Option<KeyChooser>,
+    kind_of_keys: Keys,
     lengths: LengthChooser,
     random: ChaCha8Rng,
     filler: Vec<u8>,
@@ -33,6 +35,7 @@ impl Writer {
         Self {
             run,
             keys: scenario.keys.chooser(),
+            kind_of_keys: scenario.keys,
             lengths: scenario.record_bytes.chooser(),
             filler: filler(&mut random, filler_bytes),
             random,
@@ -45,12 +48,17 @@ impl Writer {
 
     /// Bytes of each record's key.
     pub(super) fn key_bytes(&self) -> u64 {
-        if self.keys.is_some() { size_of::<u64>() as u64 } else { 0 }
+        if self.keys.is_some() { self.kind_of_keys.spell(0, &mut KeyRoom::default()).len() as u64 } else { 0 }
+    }
+
+    /// Where the key of that number goes, among so many partitions.
+    pub(super) fn partition_of(&self, key: u64, partitions: u32) -> usize {
+        partition_for_key(self.kind_of_keys.spell(key, &mut KeyRoom::default()), partitions).get() as usize
     }
 
     /// The key and the length of one more record.
-    pub(super) fn draw(&mut self) -> (Option<u64>, u32) {
-        let key = self.keys.as_ref().map(|keys| keys.choose(&mut self.random));
+    pub(super) fn draw(&mut self, producer: usize) -> (Option<u64>, u32) {
+        let key = self.keys.as_ref().map(|keys| keys.choose(producer, &mut self.random));
         (key, self.lengths.choose(&mut self.random))
     }
 
@@ -75,17 +83,14 @@ impl Writer {
         // A prime step: the places wander over the whole filler.
         let place = (self.next_sequence as usize).wrapping_mul(4_099) % FILLER_BYTES;
         let body = &self.filler[place..place + value_bytes - head.len()];
-        let key = draft.key.map(key_bytes);
-        self.records.push(self.time, key.as_ref().map(<[u8; 8]>::as_slice), head, body);
+        let mut room = KeyRoom::default();
+        let key = draft.key.map(|key| self.kind_of_keys.spell(key, &mut room));
+        self.records.push(self.time, key, head, body);
     }
 
     pub(super) fn records(&self) -> &Records {
         &self.records
     }
-}
-
-pub(super) fn key_bytes(key: u64) -> [u8; 8] {
-    key.to_be_bytes()
 }
 
 /// Sixteen letters by chance: codecs make about half of it, as of much that is sent in practice.

@@ -18,6 +18,7 @@ const LOGIC: &[&str] = &[
     "client/src/scram",
     "src/access",
     "src/host",
+    "src/hot",
     "src/data",
     "src/metadata",
     "src/native",

@@ -1,5 +1,6 @@
 //! Where partitions are, and what changes that, for programs without a runtime.
 
+use ringmain_wire::native::hot::{HotRequest, HotResponse};
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, ReassignRequest, RecoverResponse};
 
 use super::Client;
@@ -12,6 +13,14 @@ impl Client {
     /// The same.
     pub fn layout(&self, with_topics: bool) -> Result<LayoutResponse, ClientError> {
         self.carrier.wait(self.client.layout(with_topics))
+    }
+
+    /// See [`driver::Client::hot_partitions`](crate::Client::hot_partitions).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
+        self.carrier.wait(self.client.hot_partitions(request))
     }
 
     /// See [`driver::Client::reassign`](crate::Client::reassign).

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ringmain_wire::native::frame::Api;
+use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::messages::{DescribeTopicRequest, MetadataRequest};
 use ringmain_wire::native::permissions::AlterAclsRequest;
@@ -35,6 +36,8 @@ pub(crate) enum Inquiry {
     AlterUser(AlterUserRequest),
     /// What topics take on the disks of the node that answers.
     TopicSizes,
+    /// Which partitions take most of their shards.
+    Hot(HotRequest),
     /// Which permissions there are.
     Acls,
     /// What is to become of permissions.
@@ -65,6 +68,7 @@ impl Inquiry {
             Self::Users => Api::ListUsers,
             Self::AlterUser(_) => Api::AlterUser,
             Self::TopicSizes => Api::TopicSizes,
+            Self::Hot(_) => Api::HotPartitions,
             Self::Acls => Api::ListAcls,
             Self::AlterAcls(_) => Api::AlterAcls,
             Self::Quotas => Api::ListQuotas,
@@ -130,6 +134,9 @@ impl Inquiries {
                 Inquiry::Replicas(name) => {
                     let body = DescribeTopicRequest { name: name.clone() };
                     connection.send(api, &body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::Hot(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
                 }
                 Inquiry::AlterUser(body) => {
                     connection.send(api, body, Vec::new(), deadline, purpose);

@@ -3,6 +3,7 @@
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, NodeDriver, TopicReplicas};
 use ringmain_wire::native::frame::{self, Body};
+use ringmain_wire::native::hot::{HotRequest, HotResponse};
 use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints};
 use ringmain_wire::native::messages::{TopicMetadata, TopicSize, TopicSizesResponse};
 use tokio::sync::oneshot;
@@ -68,6 +69,14 @@ impl Client {
     pub async fn topic_sizes(&self) -> Result<Vec<TopicSize>, ClientError> {
         let answer: TopicSizesResponse = self.inquire(Inquiry::TopicSizes).await?;
         Ok(answer.topics)
+    }
+
+    /// The partitions that take most of the work of their shards, whether these keep up, and the most frequent keys.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
+        self.inquire(Inquiry::Hot(request)).await
     }
 
     pub(super) async fn inquire<T: Body>(&self, inquiry: Inquiry) -> Result<T, ClientError> {

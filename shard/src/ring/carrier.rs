@@ -59,6 +59,8 @@ pub(super) struct Carrier<H: Host, N: Engine> {
     pub(super) now: Now,
     /// When something last happened, for spinning.
     active: Mono,
+    /// The end of the last turn, unless the loop has run out of work since.
+    working_since: Option<Mono>,
     pub(super) stopping: Option<StopReason>,
 }
 
@@ -96,6 +98,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             spin: config.spin,
             now,
             active: now.mono,
+            working_since: None,
             stopping: None,
         }
     }
@@ -131,7 +134,9 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.start_accepts();
         self.connections.cut_lingering(self.now.mono);
         self.send_wakes();
-        self.host.handle_turn(began, clock::monotonic());
+        let ended = clock::monotonic();
+        self.host.handle_turn(began, ended);
+        self.host.handle_work(ended.since(self.working_since.replace(ended).unwrap_or(began)));
         Ok(())
     }
 
@@ -212,6 +217,9 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             }
         }
         let deadline = self.deadline();
+        if let Some(since) = self.working_since.take() {
+            self.host.handle_work(clock::monotonic().since(since));
+        }
         if self.spin > Duration::ZERO && self.spin_until(deadline)? {
             return Ok(());
         }

@@ -26,6 +26,18 @@ impl Store {
         self.is_disk_full() || self.is_log_held_up()
     }
 
+    /// Bytes that a batch finds ahead of it on its way to the disk.
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.commit.unwritten_bytes()
+    }
+
+    /// Bytes of a partition that wait for a majority of its copies.
+    pub fn uncommitted_bytes(&self, id: PartitionId) -> u64 {
+        let slot = (self.uncommitted_bytes > 0).then(|| self.slots.get(&id)).flatten();
+        let resident = slot.and_then(|slot| self.residents[slot.0].as_ref());
+        resident.map_or(0, |resident| resident.uncommitted.bytes() as u64)
+    }
+
     /// The most that there ever is room for at once, in bytes of batches.
     pub fn room_bytes_max(&self) -> usize {
         self.config.gathered_bytes_max

@@ -373,6 +373,10 @@ impl<H: Host> Host for TlsHost<H> {
         self.inner.handle_turn(began, ended);
     }
 
+    fn handle_work(&mut self, took: Duration) {
+        self.inner.handle_work(took);
+    }
+
     fn deadline(&self) -> Option<Mono> {
         // What waits for nothing but the next turn is due now.
         let at_once = (self.pace.holds_back() || !self.ready.is_empty()).then_some(Mono(0));

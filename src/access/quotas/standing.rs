@@ -25,6 +25,8 @@ pub(crate) struct Standing {
     pub(crate) wait: Duration,
     /// It has waited for its next fetch, which is served whatever others have taken meanwhile: so each has its turn.
     pub(crate) is_due_records: bool,
+    /// What it has sent for partitions that are pushed back, since it waited for that last.
+    pub(crate) hot_work: u64,
 }
 
 /// Which quotas hold for it, as long as they and its user are the same.

@@ -41,7 +41,7 @@ pub(super) struct LoadFlags {
     /// Length of the values: 1024, a range as 100-2000, or weights as 100:9,10000:1 [default: 1024].
     #[arg(long, value_name = "BYTES")]
     record_bytes: Option<RecordBytes>,
-    /// Keys of the records: none, uniform:COUNT, zipf:COUNT[:EXPONENT] or hot [default: none].
+    /// Keys of the records: none, uniform:COUNT, zipf:COUNT[:EXPONENT], hot, item (hot, as text) or salted-item [default: none].
     #[arg(long, value_name = "KEYS")]
     keys: Option<Keys>,
     /// Records of one request; with --rate, at most [default: 1].
@@ -71,6 +71,9 @@ pub(super) struct LoadFlags {
     /// Consumers that share the partitions between them [default: 0].
     #[arg(long, value_name = "N")]
     consumers: Option<u32>,
+    /// Records a second that each consumer works off before it asks for more [default: as many as come].
+    #[arg(long, value_name = "N")]
+    consumer_rate: Option<f64>,
     /// Sets of so many consumers: each set reads everything [default: 1].
     #[arg(long, value_name = "N", requires = "consumers")]
     fan_out: Option<u32>,
@@ -147,6 +150,7 @@ impl LoadFlags {
         set(&mut scenario.partitions, &self.partitions);
         set(&mut scenario.producers, &self.producers);
         set(&mut scenario.consumers, &self.consumers);
+        scenario.consumer_rate = self.consumer_rate.or(scenario.consumer_rate);
         set(&mut scenario.fan_out, &self.fan_out);
         set(&mut scenario.catch_up_readers, &self.catch_up_readers);
         set(&mut scenario.idle_connections, &self.idle_connections);

@@ -1,6 +1,7 @@
 //! `ringmain bench …`.
 
 mod compare;
+pub(super) mod flash_sale;
 mod load;
 mod report;
 mod run;
@@ -18,6 +19,7 @@ use serde::Serialize;
 use tokio::runtime::Builder;
 
 use self::compare::{CompareArguments, PairArguments};
+use self::flash_sale::FlashSaleArguments;
 use self::report::ReportArguments;
 use self::run::RunArguments;
 use self::sweep::SweepArguments;
@@ -43,6 +45,8 @@ pub(super) enum BenchVerb {
     Pair(PairArguments),
     /// The same comparison along one key of the load: how cost grows.
     Sweep(SweepArguments),
+    /// One key for all orders, and then each remedy, side by side.
+    FlashSale(FlashSaleArguments),
     /// Results as a page with charts.
     Report(ReportArguments),
 }
@@ -69,6 +73,7 @@ pub(super) fn run(verb: BenchVerb, format: Format) -> Result<(), Failure> {
         BenchVerb::Compare(arguments) => compare::run(arguments, format),
         BenchVerb::Pair(arguments) => compare::run_pair(arguments, format),
         BenchVerb::Sweep(arguments) => sweep::run(arguments, format),
+        BenchVerb::FlashSale(arguments) => flash_sale::run(&arguments, format),
         BenchVerb::Report(arguments) => report::run(&arguments, format),
     }
 }

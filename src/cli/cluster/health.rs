@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ringmain_wire::native::hot::HotRequest;
 
 use crate::cli::arguments::{BrokerArguments, Format};
 use crate::cli::clock::instant;
@@ -46,7 +47,9 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
             let (stats, cluster) = (client.stats().await?, if_known(client.describe_cluster().await)?);
             let under_way = if_known(client.layout(false).await)?.unwrap_or_default().under_way;
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
-            Ok(health.with_transactions(open_transactions(&client).await))
+            let (open, hot) =
+                tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
+            Ok(health.with_transactions(open).with_hot(if_known(hot)?))
         });
         let is_fine = asked.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {
@@ -62,6 +65,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     }
     if format == Format::Text {
         health.under_way.iter().try_for_each(|words| write_text(&format!("under way: {words}\n")))?;
+        health.hot.iter().try_for_each(|words| write_text(&format!("hot: {words}\n")))?;
     }
     if health.healthy {
         return Ok(());

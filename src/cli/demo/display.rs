@@ -11,7 +11,7 @@ use super::orders::Order;
 use crate::cli::arguments::Format;
 use crate::cli::failure::Failure;
 use crate::cli::output::{write_document, write_text};
-use crate::plural::{agreeing, counted};
+use crate::plural::{agreeing, counted, grouped};
 
 /// Columns of a terminal that does not say how many it has.
 const COLUMNS_DEFAULT: usize = 80;
@@ -193,19 +193,6 @@ pub(super) fn percentiles(latencies: &LatencySummary) -> String {
     let known = known.into_iter().filter_map(|(name, us)| us.map(|us| format!("{name} {:.2} ms", us / 1e3)));
     let known: Vec<String> = known.collect();
     if known.is_empty() { "not known yet".to_owned() } else { known.join("  ") }
-}
-
-/// A number in groups of three digits.
-fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 fn milliseconds(time: Duration) -> u64 {

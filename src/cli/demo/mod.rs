@@ -3,6 +3,7 @@
 mod broker;
 mod display;
 mod earlier;
+mod hot_key;
 mod kill_leader;
 mod ledger;
 mod nodes;
@@ -24,6 +25,7 @@ use tokio::time::MissedTickBehavior;
 use self::broker::Broker;
 use self::display::{Display, Moment, summary};
 use self::earlier::refuse_records_of_others;
+use self::hot_key::HotKeyArguments;
 use self::kill_leader::KillLeaderArguments;
 use self::ledger::Ledger;
 use self::nodes::wait_until_founded;
@@ -56,6 +58,7 @@ Examples:
   ringmain demo --for 10 --format json | tail -1
   ringmain demo --nodes 3      # a cluster; kill a node, and it goes on
   ringmain demo kill-leader    # the same done for you, with a timeline
+  ringmain demo hot-key        # a flash sale on one partition, and what helps
 
 Starts a broker of its own on 127.0.0.1, sends orders to the topic `orders` and reads them back, until Ctrl-C. Its data lies \
 in ./.ringmain-demo and is removed in the end. Exit code 0 means that no order was lost, and none came twice.")]
@@ -85,12 +88,16 @@ pub(super) struct DemoArguments {
 enum DemoVerb {
     /// Kill a leader of three nodes under load, and show when what happened.
     KillLeader(KillLeaderArguments),
+    /// Send all orders with one key, show what the broker says of it, and measure each remedy.
+    HotKey(HotKeyArguments),
 }
 
 /// Runs the demo to its end.
 pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failure> {
-    if let Some(DemoVerb::KillLeader(arguments)) = &arguments.verb {
-        return kill_leader::run(arguments, format);
+    match &arguments.verb {
+        Some(DemoVerb::KillLeader(arguments)) => return kill_leader::run(arguments, format),
+        Some(DemoVerb::HotKey(arguments)) => return hot_key::run(arguments, format),
+        None => {}
     }
     let (mut interrupts, (place, floor, mut broker, reach)) = Interrupts::listen_during(|| {
         let place = match arguments.nodes {

@@ -54,6 +54,10 @@ const PANELS: &[Panel] = &[
         unit: "cps",
         lines: &[
             ("sum(rate(ringmain_produces_held_back_total{instance=~\"$instance\"}[$over]))", "producers"),
+            (
+                "sum(rate(ringmain_pushed_back_total{instance=~\"$instance\"}[$over]))",
+                "producers of hot partitions",
+            ),
             ("sum(rate(ringmain_fetches_held_back_total{instance=~\"$instance\"}[$over]))", "fetches"),
         ],
     },

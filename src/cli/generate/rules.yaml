@@ -61,6 +61,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader for {{ $value }} of its partitions, and no records are taken there"
           description: "Producers get errors, and Kafka and HTTP clients cannot read these partitions. More than half of their nodes have to be up: start those that `ringmain cluster health` names. See docs/cluster.md#what-is-wrong."
+      - alert: RingmainPartitionHot
+        expr: max by (instance, topic, partition) (ringmain_partition_hot) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} gets as much as its shard can take"
+          description: "Its producers wait, and its consumers may fall behind. `ringmain topic hot` names the key and says what helps. See docs/hot-partitions.md."
       - alert: RingmainOutsideCluster
         expr: max by (instance) (ringmain_outside_cluster) > 0
         for: 5m

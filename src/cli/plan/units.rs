@@ -94,15 +94,7 @@ pub(super) fn span(seconds: f64) -> String {
 
 /// A whole number with commas between its thousands.
 pub(super) fn grouped(number: f64) -> String {
-    let digits = whole(number).to_string();
-    let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+    crate::plural::grouped(whole(number))
 }
 
 /// The nearest whole number; a century of the highest rate is more than 64 bits hold.

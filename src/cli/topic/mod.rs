@@ -3,6 +3,7 @@
 mod administer;
 mod consume;
 mod describe;
+mod hot;
 mod leaderless;
 mod list;
 mod produce;
@@ -14,6 +15,8 @@ use clap::Subcommand;
 use self::administer::{AddPartitionsArguments, AlterArguments, CreateArguments, DeleteArguments};
 pub(super) use self::consume::{ConsumeArguments, From};
 use self::describe::DescribeArguments;
+use self::hot::HotArguments;
+pub(super) use self::hot::text as hot_text;
 use self::list::ListArguments;
 use self::produce::ProduceArguments;
 use super::arguments::Format;
@@ -28,6 +31,8 @@ pub(super) enum TopicVerb {
     List(ListArguments),
     /// Show a topic: its partitions, offsets, settings, and what an acknowledgement means.
     Describe(DescribeArguments),
+    /// Show the busiest partitions and their keys, which of them are hot, and what helps.
+    Hot(HotArguments),
     /// Change settings of a topic.
     Alter(AlterArguments),
     /// Raise the number of partitions of a topic.
@@ -48,6 +53,7 @@ pub(super) fn run(verb: TopicVerb, format: Format) -> Result<(), Failure> {
         TopicVerb::Create(arguments) => administer::create(arguments, format),
         TopicVerb::List(arguments) => list::run(&arguments, format),
         TopicVerb::Describe(arguments) => describe::run(&arguments, format),
+        TopicVerb::Hot(arguments) => hot::run(&arguments, format),
         TopicVerb::Alter(arguments) => administer::alter(arguments, format),
         TopicVerb::AddPartitions(arguments) => administer::add_partitions(&arguments, format),
         TopicVerb::Delete(arguments) => administer::delete(&arguments, format),

@@ -27,21 +27,34 @@ function tile(name) {
   return { element: h("li", { class: "tile" }, h("h2", {}, name), value, chart), show };
 }
 
+/** What is the matter with a hot partition, its keys, and what helps. */
+function heat(busy) {
+  const keys = (busy.keys ?? []).map((key) => [key.words, `${number(100 * key.share)} %`]);
+  return h("section", {},
+    h("h2", {}, "Hot: ", h("a", { href: path`#/topics/${busy.topic}` }, busy.topic), `, partition ${busy.partition}`),
+    h("p", { class: "bad" }, busy.words),
+    keys.length > 1 ? table(`Most frequent keys in partition ${busy.partition} of ${busy.topic}`, ["Key", ">Records"], keys) : null,
+    h("ul", {}, busy.remedies.map((remedy) => h("li", {}, remedy.words))));
+}
+
 export async function overview(content, signal) {
   const state = h("p", {}, "…");
   const silence = h("p", { class: "wrong", role: "status" });
   const names = ["Records a second", "Written a second", "Produce latency, median", "Produce latency, 99th percentile"];
   const tiles = names.map(tile);
   const busiest = h("div");
+  const hot = h("div");
   content.append(
     h("h1", {}, "Overview"), state, silence,
     h("ul", { class: "tiles" }, tiles.map(({ element }) => element)),
-    h("h2", {}, "Busiest topics"), busiest,
+    hot, h("h2", {}, "Busiest topics"), busiest,
   );
   const look = async () => {
     const health = await ask("/v1/cluster/health", "GET", undefined, signal);
     state.className = health.healthy ? "good" : "bad";
     state.replaceChildren(health.healthy ? `Healthy: ${counted(health.shards, "shard")} ${health.shards === 1 ? "serves" : "serve"}.` : h("ul", {}, health.problems.map((problem) => h("li", {}, problem))));
+    const found = health.hot ? (await ask("/v1/cluster/hot", "GET", undefined, signal)).partitions : [];
+    hot.replaceChildren(...found.filter((busy) => busy.hot).map(heat));
   };
   await look();
   const timer = setInterval(() => document.hidden || look().catch(() => {}), 5000);

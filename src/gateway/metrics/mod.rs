@@ -6,6 +6,7 @@
 
 mod exposition;
 mod groups;
+mod hot;
 mod latest;
 mod process;
 mod replicas;
@@ -21,6 +22,7 @@ use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use ringmain_client::{ClientError, PartitionEnds};
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::messages::TopicMetadata;
 use tokio::sync::Semaphore;
 
@@ -80,10 +82,13 @@ pub(super) async fn scrape(
     // Who may not see how the cluster stands is told nothing of its topics and groups either.
     let cluster = caller.here.client().await?.describe_cluster().await?;
     let here = app.node.here.client().await?;
-    let (stats, stages, owners) = tokio::try_join!(here.stats(), here.stages(), here.known_topics())?;
+    let heat = here.hot_partitions(HotRequest { this_node_only: true });
+    let (stats, stages, owners, heat) =
+        tokio::try_join!(here.stats(), here.stages(), here.known_topics(), heat)?;
     let mut exposition = Exposition::default();
     shards::write_stats(&mut exposition, &stats);
     shards::write_stages(&mut exposition, &stages);
+    hot::write(&mut exposition, &heat);
     write_traffic(&mut exposition, &app.traffic);
     process::write(&mut exposition, &app.data_dir);
     if is_once && cluster.controller != cluster.node {

@@ -8,6 +8,7 @@ mod encryption;
 mod generator;
 mod groups;
 mod growth;
+mod hot;
 mod http_logins;
 mod members;
 mod openapi;

@@ -101,6 +101,12 @@ impl GroupCommit {
         self.gather.bytes()
     }
 
+    /// The same with those whose write is under way.
+    #[must_use]
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.gather.bytes() as u64 + self.window.bytes()
+    }
+
     /// The oldest file that holds a group at or after `needed`, or the file in use when none does: once a
     /// [floor](Self::append_floor) at it is durable, all files before it may be deleted.
     #[must_use]

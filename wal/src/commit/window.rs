@@ -77,6 +77,11 @@ impl Window {
         self.stored
     }
 
+    /// Bytes of the groups that are being written.
+    pub(super) fn bytes(&self) -> u64 {
+        self.groups.iter().map(|group| group.length).sum()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.groups.len() == self.groups_max || self.unsynced.len() >= UNSYNCED_MAX
     }

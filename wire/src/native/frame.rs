@@ -152,6 +152,8 @@ pub enum Api {
     AbortTransaction = 48,
     /// Tells of transactional ids.
     ListTransactions = 49,
+    /// Which partitions take most of the work of their shards, and for which keys.
+    HotPartitions = 50,
 }
 
 impl Api {
@@ -207,6 +209,7 @@ impl Api {
         Self::EndTransaction,
         Self::AbortTransaction,
         Self::ListTransactions,
+        Self::HotPartitions,
     ];
 
     /// The wire form.
@@ -272,6 +275,7 @@ impl Api {
             Self::EndTransaction => "end_transaction",
             Self::AbortTransaction => "abort_transaction",
             Self::ListTransactions => "list_transactions",
+            Self::HotPartitions => "hot_partitions",
         }
     }
 }

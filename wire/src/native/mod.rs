@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod errors;
 pub mod frame;
 pub mod groups;
+pub mod hot;
 pub mod latency;
 pub mod layout;
 pub mod leaders;

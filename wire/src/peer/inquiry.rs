@@ -4,6 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{TimestampMs, TopicId};
 use crate::native::cluster::PartitionReplicas;
+use crate::native::hot::ShardHeat;
 
 /// Body of [`Kind::AskReplicas`](super::Kind::AskReplicas).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -21,6 +22,22 @@ pub struct Replicas {
     pub request: u64,
     /// Those partitions of the topic that the sender leads.
     pub partitions: Vec<PartitionReplicas>,
+}
+
+/// Body of [`Kind::AskHeat`](super::Kind::AskHeat).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct AskHeat {
+    /// Numbers it among those of the sender.
+    pub request: u64,
+}
+
+/// Body of [`Kind::HeatTold`](super::Kind::HeatTold).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct HeatTold {
+    /// The request.
+    pub request: u64,
+    /// With all topics and keys: the receiver leaves out what its client may not see.
+    pub heat: ShardHeat,
 }
 
 /// Body of [`Kind::Clock`](super::Kind::Clock).

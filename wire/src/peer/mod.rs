@@ -43,7 +43,7 @@ pub use self::copies::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition}
 pub use self::founding::Standing;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
-pub use self::inquiry::{AskReplicas, Clock, Replicas};
+pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
@@ -57,7 +57,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 10;
+pub const VERSION: u16 = 11;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -82,6 +82,8 @@ pub const TRANSACTIONS_VERSION: u16 = 9;
 /// From this version on two shards are connected only if they can have a partition in common, or one is the first of its node. With older
 /// nodes all are.
 pub const FEW_LINKS_VERSION: u16 = 10;
+/// The first that tells of hot partitions.
+pub const HEAT_VERSION: u16 = 11;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -187,6 +189,10 @@ pub enum Kind {
     AskTransaction = KINDS_FROM + 39,
     /// Answers that: [`TransactionAnswered`].
     TransactionAnswered = KINDS_FROM + 40,
+    /// Asks which partitions take most of the receiver's work: [`AskHeat`].
+    AskHeat = KINDS_FROM + 41,
+    /// Answers that: [`HeatTold`].
+    HeatTold = KINDS_FROM + 42,
 }
 
 impl Kind {
@@ -233,6 +239,8 @@ impl Kind {
         Self::AcceptLoss,
         Self::AskTransaction,
         Self::TransactionAnswered,
+        Self::AskHeat,
+        Self::HeatTold,
     ];
 
     /// The wire form.
@@ -261,6 +269,7 @@ impl Kind {
                 | Self::Replicas
                 | Self::GroupAnswered
                 | Self::TransactionAnswered
+                | Self::HeatTold
         )
     }
 
@@ -272,6 +281,7 @@ impl Kind {
             Self::ListensTls => KAFKA_TLS_VERSION,
             Self::DecideUser | Self::DecideAcls => USERS_VERSION,
             Self::DecideQuota => QUOTAS_VERSION,
+            Self::AskHeat | Self::HeatTold => HEAT_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

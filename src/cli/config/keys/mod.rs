@@ -387,6 +387,14 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_bool(text).map(drop),
     },
     Key {
+        name: "storage.push_back",
+        flag: "--push-back",
+        unit: "true or false",
+        default: "true",
+        what: "whether producers of a hot partition wait, so that other partitions of its shard need not",
+        check: |text| parse_bool(text).map(drop),
+    },
+    Key {
         name: "storage.scrub_rate",
         flag: "--scrub-rate",
         unit: "bytes a second",

@@ -283,6 +283,7 @@ fn sound_answer(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
         | Api::Vouch
         | Api::CheckPassword
         | Api::TopicSizes
+        | Api::HotPartitions
         | Api::InitTransactions
         | Api::ProduceInTransaction
         | Api::CommitInTransaction

@@ -1,0 +1,81 @@
+//! `ringmain demo hot-key`: a flash sale on a broker of its own, what the broker says of it, and each remedy.
+
+use std::thread::{self, JoinHandle};
+
+use clap::Args;
+use ringmain_bench::client_loop::Pulse;
+use ringmain_bench::flash_sale::{FlashSale, Step};
+use ringmain_wire::native::hot::HotRequest;
+use serde_json::json;
+
+use super::broker::Broker;
+use super::display::Display;
+use super::place::Place;
+use crate::cli::arguments::{BrokerArguments, Format};
+use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals};
+use crate::cli::failure::Failure;
+use crate::cli::serve::checked;
+use crate::cli::session::with_client;
+use crate::cli::topic::hot_text;
+use crate::documents::HotDocument;
+use crate::plural::grouped;
+use crate::serve::raise_limit;
+
+/// The broker is asked so many seconds after the sale has begun.
+const ASKED_AFTER: f64 = 3.0;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example: ringmain demo hot-key --rate 200000
+
+Starts a broker of its own and sends all orders with one key, so that one of 100 partitions gets them. Shows what `topic hot` says \
+then, and measures each remedy. It takes about a minute; its data lies in ./.ringmain-demo and is removed in the end.")]
+pub(super) struct HotKeyArguments {
+    #[command(flatten)]
+    sale: SaleArguments,
+    /// What carries out the broker's IO; auto is io_uring where it can be had, else epoll.
+    #[arg(long, value_name = "auto|uring|epoll", default_value = "auto", value_parser = checked("node.driver"))]
+    driver: String,
+}
+
+/// Runs it.
+pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Failure> {
+    raise_limit();
+    let stop = stopped_by_signals(format)?;
+    let place = Place::choose(None)?;
+    let broker = Broker::start(&place, 1, &arguments.driver)?;
+    let (SaleArguments { rate, duration }, address) = (&arguments.sale, broker.address());
+    let display = Display::new(format);
+    let words = format!(
+        "A broker at {address}. First everybody else is measured alone, then beside {} orders a second with one key.\n",
+        grouped(*rate)
+    );
+    display.say(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
+    let (url, directory) = (format!("ringmain://{address}"), place.existing());
+    let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
+    // On a thread of its own: the orders go on meanwhile.
+    let asking = std::cell::Cell::new(None::<JoinHandle<_>>);
+    let mut is_asked = false;
+    let mut during = |step, pulse: &Pulse| {
+        if step == Step::OneKey && pulse.elapsed >= ASKED_AFTER && !core::mem::replace(&mut is_asked, true) {
+            let reach = BrokerArguments::own(address.clone());
+            let ask = move || {
+                with_client(&reach, async |client| Ok(client.hot_partitions(HotRequest::default()).await?))
+            };
+            asking.set(Some(thread::spawn(ask)));
+        }
+    };
+    let mut after = |_| {
+        let Some(asking) = asking.take() else { return Ok(()) };
+        let told = HotDocument::new(asking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        let next = if told.partitions.iter().any(|busy| busy.hot) {
+            "Now each remedy."
+        } else {
+            "The leader has kept up on this host; a higher --rate makes the partition hot. Now each remedy."
+        };
+        let words = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&told));
+        display.say(&words, &json!({ "event": "topic_hot", "partitions": told.partitions }))
+    };
+    let measured = run_steps(&sale, &stop, format, &mut during, &mut after);
+    broker.stop().and(measured)
+}

@@ -1,0 +1,72 @@
+//! Hot partitions of other nodes: only the shard that leads one knows, so all are asked.
+
+use core::time::Duration;
+
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::native::hot::ShardHeat;
+use ringmain_wire::peer::{AskHeat, HEAT_VERSION, HeatTold};
+
+use super::relay::Relayed;
+use super::remote::RemoteRequest;
+use crate::host::ShardHost;
+use crate::host::mail::{RequestNumber, ShardReport};
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// A node that takes longer is not waited for. Health asks this too, and has to answer soon.
+const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
+
+impl ShardHost {
+    /// Asks all shards of other nodes that can tell. Gives how many answers there will be.
+    pub(crate) fn ask_heat(&mut self, number: RequestNumber) -> usize {
+        let Some(links) = &self.links else { return 0 };
+        let shards_of = |node| {
+            (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) })
+        };
+        let telling = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
+        let mut asked = 0;
+        for peer in telling.flat_map(shards_of).collect::<Vec<_>>() {
+            let Some(cluster) = &mut self.cluster else { break };
+            let (request, due) = (cluster.remote.next_number(), cluster.now + ANSWERED_WITHIN);
+            if self.send_to_any(peer, Some((request, due)), encode(Kind::AskHeat, &AskHeat { request }, []))
+                && let Some(cluster) = &mut self.cluster
+            {
+                cluster.remote.insert(request, peer, due, RemoteRequest::Heat(number));
+                asked += 1;
+            }
+        }
+        asked
+    }
+
+    /// Other nodes of which not all shards are among those that were `heard`.
+    pub(crate) fn unheard_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
+        let Some(links) = &self.links else { return Vec::new() };
+        let count = |node| heard.iter().filter(|heat| heat.node == node).count();
+        links.others().filter(|&node| count(node) < usize::from(links.shards(node).unwrap_or(1))).collect()
+    }
+
+    /// Another node asks.
+    pub(super) fn handle_heat_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(AskHeat { request }) = frame::decode(frame.body) else { return };
+        let body = HeatTold { request, heat: self.heat_here() };
+        if let Some(links) = &mut self.links {
+            // Where the way back is lost, the other node has given the request up.
+            let _ = links.send(from, encode(Kind::HeatTold, &body, []));
+        }
+    }
+
+    /// Another node has answered.
+    pub(super) fn handle_heat_report(&mut self, frame: &PeerFrame<'_>) {
+        let Ok(HeatTold { request, heat }) = frame::decode(frame.body) else { return };
+        self.handle_relayed(request, Relayed::Heat(heat));
+    }
+
+    /// The same of a request of this shard, or nothing has come of it.
+    pub(super) fn handle_heat_told(&mut self, request: u64, heat: Option<ShardHeat>) {
+        let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
+        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
+        if let Some(RemoteRequest::Heat(number)) = asked {
+            self.handle_report(number, ShardReport::Heat(heat));
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Hot partitions that this node leads. No metric holds a key.
+
+use ringmain_wire::native::hot::HotResponse;
+
+use super::exposition::{Exposition, Kind, label};
+
+pub(super) fn write(exposition: &mut Exposition, told: &HotResponse) {
+    let hot = || {
+        let all = told.shards.iter().flat_map(|shard| &shard.partitions);
+        all.filter_map(|busy| {
+            let labels = [label("topic", &busy.topic), label("partition", busy.index)].join(",");
+            Some((labels, busy.heat.as_ref()?))
+        })
+    };
+    let name = "ringmain_partition_hot";
+    exposition.family(name, Kind::Gauge, "1 while a partition led here gets as much as its shard can take.");
+    for (labels, heat) in hot() {
+        exposition.sample(name, &format!("{labels},{}", label("limit", &heat.limit)), 1);
+    }
+    let name = "ringmain_partition_pushed_back";
+    exposition.family(
+        name,
+        Kind::Gauge,
+        "1 while the producers of a hot partition wait for the sake of others.",
+    );
+    for (labels, heat) in hot() {
+        exposition.sample(name, &labels, u8::from(heat.is_pushed_back));
+    }
+}

@@ -1,0 +1,66 @@
+//! What is given back when answers are out, or their connection is gone.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::ShardId;
+
+use super::ShardHost;
+use super::mail::Mail;
+use super::peers::Asking;
+use crate::data::fetch_post::FetchPost;
+
+impl ShardHost {
+    pub(super) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let sent = connection.handle_sent(now);
+        for times in sent.iter().filter_map(|sending| sending.times) {
+            self.stages.handle_replied(now, times);
+        }
+        self.release(sent.into_iter().map(|sending| sending.owner).zip(segments));
+        self.resumed.push(id);
+    }
+
+    pub(super) fn handle_closed(
+        &mut self,
+        id: ConnectionId,
+        unsent: Vec<Bytes>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(mut connection) = self.connections.remove(&id) else { return };
+        self.login_desk.seating.handle_closed(id);
+        self.frame_room.give_back(id);
+        self.congestion.forget(id);
+        self.portions.forget(id);
+        self.seeking.forget(id);
+        self.throttling.forget(id, connection.standing.muted_until);
+        let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
+        let queued: Vec<_> =
+            connection.unsent_answers().map(|segment| (segment.owner, segment.bytes)).collect();
+        let fetch = connection.fetch();
+        self.release(owners.zip(unsent).chain(queued));
+        if let Some(fetch) = fetch {
+            self.give_up_fetch(fetch, effects);
+        }
+    }
+
+    /// Gives memory back to the shards that own it. What was made for an answer is simply dropped.
+    pub(crate) fn release(&mut self, segments: impl Iterator<Item = (Option<ShardId>, Bytes)>) {
+        let mut foreign: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
+        for (owner, bytes) in segments {
+            match owner {
+                None => {}
+                Some(owner) if owner == self.identity.shard => self.lending.give_back(bytes.len()),
+                Some(owner) => foreign.entry(owner).or_default().push(bytes),
+            }
+        }
+        for (to, segments) in foreign {
+            self.peers.fetch_post.push(to, FetchPost::Release { segments });
+            // One fetch a shard is in one answer at most, so this ends exactly one.
+            self.peers.handle_over(to, Asking::Fetch);
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Where the heat of partitions meets a shard's requests, mail and figures.
+
+use core::time::Duration;
+
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::hot::{BusyPartition, Heat, ShardHeat};
+use ringmain_wire::native::messages::Counter;
+
+use super::loads::Load;
+use super::pacing::{Pace, Pacing};
+use super::watch::{Backlog, Watch};
+use super::{thousandths, whole};
+use crate::host::ShardHost;
+
+/// A partition that is not hot is told of from such a share on, in thousandths.
+const SHARE_TOLD: u16 = 100;
+/// The log tells of a hot partition no more often.
+const LOGGED_EVERY: Duration = Duration::from_secs(60);
+
+/// All that one shard knows of it.
+#[derive(Debug)]
+pub(crate) struct Hot {
+    watch: Watch,
+    pacing: Pacing,
+    /// As of the last look.
+    pace: Option<Pace>,
+    /// How many requests had waited for room by then.
+    waits_for_room: u64,
+    logged: Option<Mono>,
+    pushed_back: u64,
+    waited: Duration,
+}
+
+impl Hot {
+    /// Of one of so many shards.
+    pub(crate) fn new(shards: u16) -> Self {
+        let (watch, pacing, waited) = (Watch::new(shards), Pacing::default(), Duration::ZERO);
+        Self { watch, pacing, pace: None, waits_for_room: 0, logged: None, pushed_back: 0, waited }
+    }
+
+    /// The loop has worked for so long.
+    pub(crate) fn handle_work(&mut self, took: Duration) {
+        self.watch.handle_work(took);
+    }
+
+    /// What is told to each shard that sends batches here, with the answers.
+    pub(crate) fn pace(&self) -> Option<Pace> {
+        self.pace
+    }
+
+    /// Another shard has told so.
+    pub(crate) fn handle_pace(&mut self, now: Mono, from: ShardId, pace: Option<Pace>) {
+        self.pacing.set(now, from, pace);
+    }
+
+    /// Whether producers of some partition have to wait.
+    pub(crate) fn is_pushing_back(&self) -> bool {
+        !self.pacing.is_idle()
+    }
+}
+
+impl ShardHost {
+    /// Whether producers of a hot partition are made to wait where other partitions share its shard.
+    pub fn set_push_back(&mut self, pushes_back: bool) {
+        self.hot.watch.pushes_back = pushes_back;
+    }
+
+    /// The store has taken the batch whose records were judged last.
+    pub(crate) fn note_written(&mut self, now: Mono, partition: PartitionId, records: u32, bytes: usize) {
+        let ahead = Backlog {
+            unwritten: self.store.unwritten_bytes().saturating_sub(bytes as u64),
+            uncommitted: self.store.uncommitted_bytes(partition).saturating_sub(bytes as u64),
+        };
+        self.hot.watch.handle_batch(now, partition, (records, bytes), self.record_judge.sample(), ahead);
+    }
+
+    /// A connection has sent a batch of so many bytes, and may write there. If the partition is pushed back, it is not read for a while.
+    pub(crate) fn push_back(&mut self, now: Mono, id: ConnectionId, partition: PartitionId, bytes: usize) {
+        if !self.hot.is_pushing_back() {
+            return;
+        }
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let wait = self.hot.pacing.charge(now, partition, bytes, &mut connection.standing.hot_work);
+        if !wait.is_zero() {
+            self.hot.pushed_back += 1;
+            self.hot.waited += wait;
+            self.mute_until(id, now + wait);
+        }
+    }
+
+    /// Looks how the shard keeps up, when it is time to.
+    pub(crate) fn poll_heat(&mut self, now: Mono) {
+        let hot = &mut self.hot;
+        if !hot.watch.is_due(now) {
+            return;
+        }
+        if core::mem::replace(&mut hot.waits_for_room, self.congestion.waits()) < self.congestion.waits() {
+            hot.watch.handle_no_room();
+        }
+        hot.watch.look(now);
+        hot.pace = hot.watch.pace();
+        hot.pacing.set(now, self.identity.shard, hot.pace);
+        if hot.logged.is_none_or(|logged| now.since(logged) >= LOGGED_EVERY)
+            && let Some(&Load { partition, heat: Some((since, limit)), .. }) = hot.watch.hot().next()
+            && since == now
+            && let Some(topic) = self.catalog.topic_of(partition)
+        {
+            hot.logged = Some(now);
+            tracing::info!(
+                topic = %topic.name,
+                partition = partition.index.get(),
+                limit = limit.name(),
+                pushed_back = hot.pace.is_some(),
+                "a partition gets as much as its shard can take; `ringmain topic hot` says what helps"
+            );
+        }
+    }
+
+    /// The partitions that take most of this shard, with their keys.
+    pub(crate) fn heat_here(&self) -> ShardHeat {
+        let (now, watch) = self.watch_by_now();
+        let is_pushed_back = watch.pace().is_some();
+        let tell = |load: &Load| {
+            let share = thousandths(load.past.work(), load.all_work);
+            let a_second = |count: f64| whole(count / load.seconds);
+            let is_busy = load.seconds > 0.0 && share >= SHARE_TOLD && a_second(load.past.records) > 0;
+            let topic = self.catalog.topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
+            Some(BusyPartition {
+                topic: topic.name.clone(),
+                index: load.partition.index,
+                partitions: topic.partitions,
+                records_per_second: a_second(load.past.records),
+                batches_per_second: a_second(load.past.batches),
+                bytes_per_second: a_second(load.past.bytes),
+                share,
+                heat: load.heat.map(|(since, limit)| Heat {
+                    limit: limit.name().to_owned(),
+                    for_ms: u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX),
+                    is_pushed_back,
+                }),
+                keys: Some(load.keys.tell()),
+            })
+        };
+        let partitions = watch.loads.0.iter().filter_map(tell).collect();
+        ShardHeat { node: self.identity.node, shard: self.identity.shard, partitions }
+    }
+
+    pub(crate) fn heat_counters(&self) -> [Counter; 3] {
+        let counters = [
+            ("partitions_hot", self.watch_by_now().1.hot().count() as u64),
+            ("pushed_back_total", self.hot.pushed_back),
+            ("pushed_back_ms", u64::try_from(self.hot.waited.as_millis()).unwrap_or(u64::MAX)),
+        ];
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+
+    /// The question may be what has woken the shard, whose last look is then long past.
+    fn watch_by_now(&self) -> (Mono, Watch) {
+        let (now, mut watch) = (self.stages.event_began(), self.hot.watch.clone());
+        if watch.is_due(now) {
+            watch.look(now);
+        }
+        (now, watch)
+    }
+}

@@ -1,0 +1,205 @@
+//! The most frequent keys of a partition, from a few records of each batch.
+
+use ringmain_wire::native::hot::FrequentKey;
+
+use super::thousandths;
+
+/// Of a longer key only so much is kept.
+const HEAD_BYTES: usize = 64;
+/// Records of a batch that are looked at.
+const SAMPLES_MAX: u32 = 4;
+/// Keys that are counted for a partition: each that has more than one such part of its records is among them.
+const COUNTED_MAX: usize = 12;
+/// Keys that are told.
+const TOLD_MAX: usize = 5;
+/// Rarer keys are not told: they may be there by chance.
+const TOLD_SHARE_MIN: f64 = 0.05;
+/// Fewer samples say nothing.
+const SAMPLES_MIN: f64 = 20.0;
+
+/// A key, or its absence.
+#[derive(Clone, Copy, Debug)]
+struct Key {
+    /// Length and checksum, by which keys are told apart.
+    mark: Option<(u32, u32)>,
+    head: [u8; HEAD_BYTES],
+}
+
+impl Key {
+    const NONE: Self = Self { mark: None, head: [0; HEAD_BYTES] };
+
+    fn of(bytes: &[u8]) -> Self {
+        let (mut head, kept) = ([0; HEAD_BYTES], bytes.len().min(HEAD_BYTES));
+        head[..kept].copy_from_slice(&bytes[..kept]);
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        Self { mark: Some((length, crc32c::crc32c(bytes))), head }
+    }
+}
+
+/// Keys of the batch that was read last.
+#[derive(Debug)]
+pub(crate) struct Sample {
+    keys: [Key; SAMPLES_MAX as usize],
+    taken: usize,
+    /// The place of the next record that is looked at, and how far apart they are.
+    next: u32,
+    stride: u32,
+    random: u32,
+}
+
+impl Default for Sample {
+    fn default() -> Self {
+        Self { keys: [Key::NONE; SAMPLES_MAX as usize], taken: 0, next: 0, stride: 1, random: 0 }
+    }
+}
+
+impl Sample {
+    /// A batch of so many records is about to be read. Where the first sample is taken varies: keys often come in turns.
+    pub(crate) fn begin(&mut self, records: u32) {
+        self.random = self.random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        self.stride = records.div_ceil(SAMPLES_MAX).max(1);
+        (self.taken, self.next) = (0, (self.random >> 8) % self.stride);
+    }
+
+    /// The record at that place has this key.
+    #[inline]
+    pub(crate) fn offer(&mut self, place: u32, key: Option<&[u8]>) {
+        if place == self.next
+            && let Some(sample) = self.keys.get_mut(self.taken)
+        {
+            *sample = key.map_or(Key::NONE, Key::of);
+            self.taken += 1;
+            self.next = self.next.saturating_add(self.stride);
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Counted {
+    key: Key,
+    /// Its records, and those of the keys whose place it has taken.
+    rank: f64,
+    records: f64,
+}
+
+/// Counts keys in constant room: a new one takes the place of the rarest (Space-Saving, by Metwally, Agrawal and El Abbadi).
+#[derive(Clone, Debug)]
+pub(super) struct FrequentKeys {
+    counted: [Counted; COUNTED_MAX],
+    used: usize,
+    records: f64,
+    samples: f64,
+}
+
+impl FrequentKeys {
+    pub(super) const NONE: Self = Self {
+        counted: [Counted { key: Key::NONE, rank: 0.0, records: 0.0 }; COUNTED_MAX],
+        used: 0,
+        records: 0.0,
+        samples: 0.0,
+    };
+
+    pub(super) fn clear(&mut self) {
+        (self.used, self.records, self.samples) = (0, 0.0, 0.0);
+    }
+
+    pub(super) fn add(&mut self, sample: &Sample) {
+        let records = f64::from(sample.stride);
+        for key in &sample.keys[..sample.taken] {
+            let counted = self.place_of(key);
+            counted.rank += records;
+            counted.records += records;
+            self.records += records;
+            self.samples += 1.0;
+        }
+    }
+
+    fn place_of(&mut self, key: &Key) -> &mut Counted {
+        if let Some(known) = self.counted[..self.used].iter().position(|known| known.key.mark == key.mark) {
+            return &mut self.counted[known];
+        }
+        if self.used < COUNTED_MAX {
+            self.counted[self.used].rank = 0.0;
+            self.used += 1;
+        }
+        let rarest =
+            self.counted[..self.used].iter_mut().min_by(|one, other| one.rank.total_cmp(&other.rank));
+        let rarest = rarest.expect("one place is in use at least");
+        (rarest.key, rarest.records) = (*key, 0.0);
+        rarest
+    }
+
+    /// Time has passed: what was counted weighs so much of what it did.
+    pub(super) fn fade(&mut self, kept: f64) {
+        for counted in &mut self.counted[..self.used] {
+            counted.rank *= kept;
+            counted.records *= kept;
+        }
+        self.records *= kept;
+        self.samples *= kept;
+    }
+
+    /// The most frequent first.
+    pub(super) fn tell(&self) -> Vec<FrequentKey> {
+        if self.samples < SAMPLES_MIN {
+            return Vec::new();
+        }
+        let is_told = |counted: &&Counted| counted.records >= TOLD_SHARE_MIN * self.records;
+        let told =
+            self.counted[..self.used].iter().filter(is_told).map(|Counted { key, records, .. }| {
+                let length = key.mark.map_or(0, |(length, _)| length);
+                let head = key.mark.map(|_| key.head[..HEAD_BYTES.min(length as usize)].to_vec());
+                FrequentKey { head, length, share: thousandths(*records, self.records) }
+            });
+        let mut told: Vec<FrequentKey> = told.collect();
+        told.sort_by_key(|key| core::cmp::Reverse(key.share));
+        told.truncate(TOLD_MAX);
+        told
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is told of so many batches, whose records are numbered through.
+    fn told(batches: u32, records: u32, key_of: impl Fn(u32) -> Option<Vec<u8>>) -> Vec<FrequentKey> {
+        let (mut keys, mut sample) = (FrequentKeys::NONE, Sample::default());
+        for batch in 0..batches {
+            sample.begin(records);
+            (0..records).for_each(|place| sample.offer(place, key_of(batch * records + place).as_deref()));
+            keys.add(&sample);
+        }
+        keys.tell()
+    }
+
+    #[test]
+    fn a_key_of_every_fourth_record_is_found_among_thousands_in_batches_of_any_size() {
+        let key_of = |number: u32| {
+            Some(if number.is_multiple_of(4) { b"sale".to_vec() } else { number.to_be_bytes().to_vec() })
+        };
+        for records in [1, 3, 4, 5, 16, 64, 1_000] {
+            let found = told(1_000, records, key_of);
+            assert_eq!(found.len(), 1, "{records}: {found:?}");
+            assert_eq!(found[0].head.as_deref(), Some(&b"sale"[..]));
+            assert!((200..=300).contains(&found[0].share), "{records}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn no_key_is_named_where_all_differ_or_too_few_were_seen() {
+        assert_eq!(told(1_000, 10, |number| Some(number.to_be_bytes().to_vec())), []);
+        assert_eq!(told(1, 1_000, |number| Some(number.to_be_bytes().to_vec())), []);
+    }
+
+    #[test]
+    fn long_keys_are_cut_and_told_apart_and_an_empty_key_is_one() {
+        let long = |last: u8| Some([&[b'k'; 99][..], &[last]].concat());
+        let found =
+            told(400, 1, |number| [long(0), long(1), None, Some(Vec::new())][number as usize % 4].clone());
+        let mut found: Vec<_> =
+            found.iter().map(|key| (key.head.as_ref().map(Vec::len), key.length, key.share)).collect();
+        found.sort_unstable();
+        assert_eq!(found, [(None, 0, 250), (Some(0), 0, 250), (Some(64), 100, 250), (Some(64), 100, 250)]);
+    }
+}

@@ -1,0 +1,38 @@
+//! Hot partitions: which partitions take most of a shard's writing, for which keys, and how their producers are made to wait so that
+//! others need not. Logic without IO.
+//!
+//! The shard that leads a partition counts its batches (`loads`), samples their keys (`keys`), and judges four times a second (`watch`).
+//! Where a hot partition has neighbours, it sets a pace (`control`), which every shard keeps for the connections that it has (`pacing`).
+//! `host` is where all that meets requests and mail. None of it allocates for a batch.
+
+mod control;
+mod host;
+pub(crate) mod keys;
+mod loads;
+mod pacing;
+mod watch;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use host::Hot;
+pub(crate) use pacing::Pace;
+
+/// A batch takes its shard about as long as so many bytes more would.
+const BATCH_WORK: u64 = 4096;
+
+/// What it costs a shard to take a batch of so many bytes.
+const fn work_of(bytes: usize) -> u64 {
+    BATCH_WORK + bytes as u64
+}
+
+/// A figure that is told.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "rounded, and it saturates")]
+fn whole(number: f64) -> u64 {
+    number.round() as u64
+}
+
+/// `part` of `all`, in thousandths.
+fn thousandths(part: f64, all: f64) -> u16 {
+    u16::try_from(whole(1e3 * part / all).min(1_000)).expect("a thousand at most")
+}

@@ -1,0 +1,308 @@
+//! A shard under loads, as its looks see them; and whole nodes, as clients do.
+
+use core::time::Duration;
+
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::host::Host;
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchBuilder, Codec};
+use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId, TopicId};
+use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
+use ringmain_wire::native::hot::{BusyPartition, HotRequest, HotResponse};
+use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceResponse};
+
+use super::keys::Sample;
+use super::pacing::{Pace, Pacing};
+use super::watch::{Backlog, LOOKED_EVERY, Limit, Watch};
+use super::work_of;
+use crate::access::login::{Demand, Logins};
+use crate::access::permissions::{ANONYMOUS, Acl, AlterAcls, Operation, Resource, USER};
+use crate::host::testing::{TestNode, request};
+use crate::metadata::catalog::Change;
+
+const ORDERS: TopicId = TopicId([1; 16]);
+const OTHERS: TopicId = TopicId([2; 16]);
+const BATCH_BYTES: usize = 60 << 10;
+/// Batches between two looks that take all the time of a shard.
+const CAPACITY: u32 = 400;
+
+fn partition(index: u32) -> PartitionId {
+    PartitionId::new(ORDERS, PartitionIndex(index))
+}
+
+/// A shard whose producers keep to its pace, having come to `senders` shards.
+struct Shard {
+    watch: Watch,
+    now: Mono,
+    senders: f64,
+    /// Of its time, as so many batches take, goes to readers and copies.
+    other_work: u32,
+    ahead: Backlog,
+}
+
+impl Shard {
+    fn new() -> Self {
+        Self { watch: Watch::new(4), now: Mono(0), senders: 1.0, other_work: 0, ahead: Backlog::default() }
+    }
+
+    /// So many looks, between which partitions 0, 1, … are offered so many batches. Gives how many the first one got done last.
+    fn run(&mut self, looks: u32, offered: &[u32]) -> u32 {
+        let mut first = 0;
+        for _ in 0..looks {
+            let pace = self.watch.pace();
+            let allowed = |(index, &batches): (u32, &u32)| match pace {
+                Some(pace) if pace.partitions.contains(&Some(partition(index))) => {
+                    let work = self.senders * pace.work_per_second * LOOKED_EVERY.as_secs_f64();
+                    batches.min(u32::try_from(super::whole(work) / work_of(BATCH_BYTES)).unwrap())
+                }
+                _ => batches,
+            };
+            let allowed: Vec<u32> = (0..).zip(offered).map(allowed).collect();
+            let room = CAPACITY - self.other_work;
+ self.watch.handle_work(LOOKED_EVERY / CAPACITY * self.other_work);
+ let all = allowed.iter().sum::<u32>().max(room);
+            let done: Vec<u32> = allowed.iter().map(|batches| (batches * room).div_ceil(all)).collect();
+            for (index, &batches) in (0..).zip(&done) {
+                for _ in 0..batches {
+                    self.watch.handle_batch(
+                        self.now,
+                        partition(index),
+                        (1, BATCH_BYTES),
+                        &Sample::default(),
+                        self.ahead,
+                    );
+                    self.watch.handle_work(LOOKED_EVERY / CAPACITY);
+                }
+            }
+            self.now = self.now + LOOKED_EVERY;
+            self.watch.look(self.now);
+            first = done[0];
+        }
+        first
+    }
+
+    fn hot(&self) -> Vec<u32> {
+        self.watch.hot().map(|load| load.partition.index.get()).collect()
+    }
+}
+
+#[test]
+fn a_partition_is_hot_after_a_second_and_keeps_the_whole_shard_while_it_is_alone() {
+    let mut shard = Shard::new();
+    shard.run(3, &[1_000]);
+    assert_eq!(shard.hot(), []);
+    assert_eq!((shard.run(40, &[1_000]), shard.hot()), (CAPACITY, vec![0]));
+    shard.run(8, &[10]);
+    assert_eq!(shard.hot(), []);
+}
+
+#[test]
+fn beside_others_it_gets_half_of_the_shard_however_many_shards_its_producers_came_to() {
+    for senders in [1.0, 2.0, 4.0] {
+        let mut shard = Shard { senders, ..Shard::new() };
+        shard.run(30, &[1_000, 2]);
+        for _ in 0..100 {
+            let done = shard.run(1, &[1_000, 2]);
+            assert!((CAPACITY / 3..CAPACITY * 3 / 5).contains(&done), "{senders}: {done}");
+        }
+        assert_eq!(shard.hot(), [0]);
+    }
+}
+
+#[test]
+fn pushing_back_ends_with_the_rush_with_the_others_and_where_they_fill_the_shard_themselves() {
+    for later in [&[20, 2][..], &[1_000, 0], &[1_000, 150, 150, 150]] {
+        let mut shard = Shard::new();
+        shard.run(20, &[1_000, 2]);
+        assert!(shard.watch.pace().is_some());
+        shard.run(45, later);
+        assert_eq!(shard.watch.pace(), None, "{later:?}");
+    }
+}
+
+#[test]
+fn a_spike_takes_nothing_from_what_a_partition_usually_gets_even_on_a_shard_that_is_never_at_ease() {
+    for other_work in [0, 160, 220] {
+        let mut shard = Shard { other_work, ..Shard::new() };
+        let usual = (CAPACITY - other_work) * 11 / 20;
+        shard.run(80, &[usual, 2]);
+        assert_eq!(shard.watch.pace(), None);
+        let in_rush = shard.run(40, &[1_000, 2]);
+        assert!(shard.watch.pace().is_some() && in_rush > usual * 6 / 5, "{other_work}: {in_rush} of {usual}");
+        assert_eq!((shard.run(20, &[usual, 2]), shard.hot()), (usual, vec![]), "{other_work}");
+    }
+}
+
+#[test]
+fn nobody_is_pushed_back_where_the_load_is_even_or_the_shard_keeps_up_or_it_is_switched_off() {
+    for offered in [&[200, 200, 200, 2][..], &[280, 2], &[20; 40]] {
+        let mut shard = Shard::new();
+        shard.run(40, offered);
+        assert_eq!((shard.hot(), shard.watch.pace()), (vec![], None), "{offered:?}");
+    }
+    let mut shard = Shard::new();
+    shard.watch.pushes_back = false;
+    assert_eq!((shard.run(40, &[1_000, 1]), shard.hot()), (CAPACITY, vec![0]));
+}
+
+#[test]
+fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
+    let mut shard = Shard::new();
+    for _ in 0..40 {
+        shard.watch.handle_work(LOOKED_EVERY);
+        shard.run(1, &[20, 1]);
+    }
+    assert_eq!(shard.hot(), []);
+}
+
+#[test]
+fn two_are_found_among_many_and_standing_queues_name_disk_and_copies() {
+    let mut shard = Shard::new();
+    let offered = [&[5_000, 5_000][..], &[1; 60]].concat();
+    shard.run(4, &offered);
+    assert_eq!(shard.hot(), [0, 1]);
+    for (unwritten, uncommitted, limit) in [(8 << 20, 8 << 20, Limit::Disk), (0, 8 << 20, Limit::Copies)] {
+        let mut shard = Shard { ahead: Backlog { unwritten, uncommitted }, ..Shard::new() };
+        shard.run(4, &[100]);
+        assert_eq!(shard.watch.hot().map(|load| load.heat.unwrap().1).collect::<Vec<_>>(), [limit]);
+    }
+}
+
+#[test]
+fn connections_take_turns_at_the_pace_and_none_waits_long() {
+    let (mut pacing, now) = (Pacing::default(), Mono(0));
+    let pace =
+        Pace { partitions: [Some(partition(0)), None], work_per_second: 100.0 * work_of(BATCH_BYTES) as f64 };
+    pacing.set(now, ShardId(1), Some(pace));
+    let mut wait = |now, index, bytes| pacing.charge(now, partition(index), bytes, &mut 0).as_millis();
+    assert_eq!([0, 0, 1, 0].map(|index| wait(now, index, BATCH_BYTES)), [10, 20, 0, 30]);
+    assert_eq!(wait(now, 0, 100), 0, "a small request is part of a turn");
+    assert_eq!(wait(now, 0, 1 << 30), 2_000);
+    assert_eq!(wait(now + Duration::from_secs(5), 0, BATCH_BYTES), 0, "nobody has told that pace again");
+}
+
+/// A node of two shards with permissions, on which everybody may write.
+fn node() -> TestNode {
+    let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
+        let (name, configs) = (name.to_owned(), Vec::new());
+        node.apply(&Change::CreateTopic { id, name, partitions: 2, replication_factor: 1, configs });
+    }
+    node.apply(&Change::AlterAcls(AlterAcls { trial: Some(false), ..AlterAcls::default() }));
+    permit(&mut node, Operation::Write, "orders", true);
+    permit(&mut node, Operation::Write, "others", true);
+    node
+}
+
+fn permit(node: &mut TestNode, operation: Operation, topic: &str, is_allowed: bool) {
+    let (principal, host) = (format!("{USER}{ANONYMOUS}"), "*".to_owned());
+    let (kind, name) = (Resource::topic(topic).kind, topic.to_owned());
+    let acl = Acl { principal, kind, name, is_prefix: false, operation, is_allowed, host };
+    node.apply(&Change::AlterAcls(AlterAcls { add: vec![acl], ..AlterAcls::default() }));
+}
+
+fn greet(node: &mut TestNode, shard: usize) -> ConnectionId {
+    let connection = node.greet(shard);
+    node.take_sent(connection);
+    connection
+}
+
+/// A request for the partition of `topic` that the first shard owns.
+fn produce(node: &TestNode, topic: TopicId, value_bytes: usize) -> Vec<u8> {
+    let is_on_first =
+        |index: &PartitionIndex| node.shard(0).owner(PartitionId::new(topic, *index)) == ShardId(0);
+    let partition = (0..2).map(PartitionIndex).find(is_on_first).unwrap();
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.append(node.now.wall, Some(b"sale-item-123"), Some(&vec![7; value_bytes]), &[]);
+    let batch = builder.finish().unwrap();
+    let parts = vec![ProducePart { topic, partition, length: u32::try_from(batch.len()).unwrap() }];
+    request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &batch)
+}
+
+/// How many answers have come, all of which are acknowledgements.
+fn acknowledged(node: &mut TestNode, connection: ConnectionId) -> usize {
+    let (sent, mut taken, mut count) = (node.take_sent(connection), 0, 0);
+    while let Some((answer, length)) = frame::split(&sent[taken..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
+        assert_eq!(frame::decode::<ProduceResponse>(answer.body).unwrap().parts[0].error, 0);
+        (taken, count) = (taken + length, count + 1);
+    }
+    count
+}
+
+fn told(node: &mut TestNode) -> Vec<BusyPartition> {
+    let connection = greet(node, 1);
+    node.send(connection, &request(Api::HotPartitions, &HotRequest::default(), &[]));
+    let sent = node.take_sent(connection);
+    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    frame::decode::<HotResponse>(answer.body)
+        .unwrap()
+        .shards
+        .into_iter()
+        .flat_map(|shard| shard.partitions)
+        .collect()
+}
+
+/// Small requests keep the first shard busy until it pushes back.
+fn overload(node: &mut TestNode) {
+    let (buyer, other) = (greet(node, 0), greet(node, 0));
+    let (orders, trickle) = (produce(node, ORDERS, 10).repeat(200), produce(node, OTHERS, 10));
+    node.send(other, &trickle);
+    for _ in 0..6 {
+        if node.shard(0).hot.pace().is_some() {
+            return;
+        }
+        (0..6).for_each(|_| node.send(buyer, &orders));
+        assert_eq!(acknowledged(node, buyer), 1_200);
+        node.shard_mut(0).handle_work(LOOKED_EVERY);
+        node.pass(LOOKED_EVERY);
+        node.send(other, &trickle);
+    }
+    panic!("nobody is pushed back");
+}
+
+#[test]
+fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_do_not_wait() {
+    let mut node = node();
+    overload(&mut node);
+    let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, BATCH_BYTES));
+    for shard in [0, 1] {
+        let (buyer, other) = (greet(&mut node, shard), greet(&mut node, shard));
+        // Another shard learns of the pace with an answer.
+        node.send(buyer, &order);
+        node.send(buyer, &order.repeat(5));
+        node.send(other, &trickle.repeat(5));
+        assert_eq!(acknowledged(&mut node, other), 5);
+        let at_once = acknowledged(&mut node, buyer);
+        assert_eq!(at_once, 1 + shard);
+        node.pass(Duration::from_millis(100));
+        assert_eq!(at_once + acknowledged(&mut node, buyer), 6);
+    }
+}
+
+#[test]
+fn keys_are_told_to_who_may_read_the_topic_and_partitions_to_who_may_see_it() {
+    let mut node = node();
+    overload(&mut node);
+    let busy = told(&mut node).remove(0);
+    let heat = busy.heat.unwrap();
+    assert_eq!(
+        (busy.topic.as_str(), heat.limit.as_str(), heat.is_pushed_back),
+        ("orders", "processor", true)
+    );
+    assert_eq!(busy.keys, None);
+    permit(&mut node, Operation::Read, "orders", true);
+    let keys = told(&mut node).remove(0).keys.unwrap();
+    assert_eq!((keys[0].head.as_deref(), keys[0].share), (Some(&b"sale-item-123"[..]), 1_000));
+    permit(&mut node, Operation::Describe, "orders", false);
+    assert_eq!(told(&mut node), []);
+}
+
+#[test]
+fn a_shard_that_has_slept_since_tells_of_no_heat() {
+    let mut node = node();
+    overload(&mut node);
+    let (buyer, order) = (greet(&mut node, 0), produce(&node, ORDERS, 10));
+    node.send(buyer, &order);
+    node.pass(Duration::from_secs(30));
+    assert_eq!(told(&mut node), []);
+}

@@ -1,0 +1,201 @@
+//! Whether a shard keeps up with what it is written, and which partition is the reason if it does not.
+//!
+//! It is judged by what needs no yardstick: a loop that does not sleep, and queues that stand. No timer is set for a look: a shard that
+//! has nothing to do stays asleep.
+
+use core::time::Duration;
+
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::PartitionId;
+
+use super::control::{Control, Seen};
+use super::keys::Sample;
+use super::loads::{Load, Loads};
+use super::pacing::{HOT_MAX, Pace};
+use super::work_of;
+
+/// Between two looks.
+pub(super) const LOOKED_EVERY: Duration = Duration::from_millis(250);
+/// So many looks make a partition hot, and twice as many cool it down.
+const SUSPICION_HOT: u8 = 4;
+const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
+
+/// A loop that works for such a part of the time does not keep up; below the second part it is at ease.
+const BUSY: f64 = 0.8;
+const BUSY_AT_EASE: f64 = 0.5;
+/// The same of what most batches find ahead of them.
+const BACKLOG: Backlog = Backlog { unwritten: 2 << 20, uncommitted: 4 << 20 };
+const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 128 << 10, uncommitted: 512 << 10 };
+
+/// Less work a second is never why a shard does not keep up: 16 MiB, or 4,000 small batches.
+const WORK_MIN: f64 = (16 << 20) as f64;
+/// One or two partitions are the reason if they make such a part of the work together, and more than a third each.
+const SHARE_HOT: f64 = 0.8;
+/// One that is pushed back stays hot while it makes such a part.
+const SHARE_PUSHED_BACK: f64 = 0.125;
+
+/// What does not keep up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Limit {
+    Processor,
+    Disk,
+    Copies,
+}
+
+impl Limit {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Processor => "processor",
+            Self::Disk => "disk",
+            Self::Copies => "copies",
+        }
+    }
+}
+
+/// Bytes that a batch finds ahead of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Backlog {
+    /// On their way to the disk.
+    pub(super) unwritten: u64,
+    /// Those of its own partition that wait for a majority.
+    pub(super) uncommitted: u64,
+}
+
+/// What has happened since the last look.
+#[derive(Clone, Copy, Debug, Default)]
+struct Span {
+    busy: Duration,
+    work: u64,
+    /// Work that found more ahead of it than [`BACKLOG`], and than [`BACKLOG_AT_EASE`].
+    behind_disk: u64,
+    behind_copies: u64,
+    behind_any: u64,
+    /// Producers had to wait for room in memory or log.
+    lacked_room: bool,
+}
+
+/// One shard's.
+#[derive(Clone, Debug)]
+pub(super) struct Watch {
+    pub(super) loads: Loads,
+    pub(super) pushes_back: bool,
+    shards: u16,
+    looked: Mono,
+    span: Span,
+    /// The most work a second that suspected partitions got done.
+    capacity: f64,
+    control: Option<Control>,
+}
+
+impl Watch {
+    /// Of one of so many shards.
+    pub(super) fn new(shards: u16) -> Self {
+        let (loads, span) = (Loads::default(), Span::default());
+        Self { loads, pushes_back: true, shards, looked: Mono(0), span, capacity: 0.0, control: None }
+    }
+
+    /// The loop has worked for so long.
+    pub(super) fn handle_work(&mut self, took: Duration) {
+        self.span.busy += took;
+    }
+
+    /// A producer waits for room.
+    pub(super) fn handle_no_room(&mut self) {
+        self.span.lacked_room = true;
+    }
+
+    /// A batch of so many records and bytes was taken.
+    pub(super) fn handle_batch(
+        &mut self,
+        now: Mono,
+        partition: PartitionId,
+        (records, bytes): (u32, usize),
+        sample: &Sample,
+        ahead: Backlog,
+    ) {
+        self.loads.add(now, partition, records, bytes, sample);
+        let (work, span) = (work_of(bytes), &mut self.span);
+        let above =
+            |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
+        let (disk, copies) = above(BACKLOG);
+        span.work += work;
+        span.behind_disk += if disk { work } else { 0 };
+        span.behind_copies += if copies { work } else { 0 };
+        span.behind_any += if above(BACKLOG_AT_EASE) == (false, false) { 0 } else { work };
+    }
+
+    pub(super) fn is_due(&self, now: Mono) -> bool {
+        now.since(self.looked) >= LOOKED_EVERY
+    }
+
+    /// Judges what has happened since the last look.
+    pub(super) fn look(&mut self, now: Mono) {
+        let since = now.since(core::mem::replace(&mut self.looked, now));
+        let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
+        let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
+        let limit = if span.behind_disk * 2 > span.work {
+            Some(Limit::Disk)
+        } else if span.behind_copies * 2 > span.work {
+            Some(Limit::Copies)
+        } else if busy >= BUSY {
+            Some(Limit::Processor)
+        } else {
+            span.lacked_room.then_some(Limit::Disk)
+        };
+        let is_heavy = |load: &Load| load.fresh.work() > (work / 3.0).max(WORK_MIN * seconds);
+        let heavy: f64 =
+            self.loads.0.iter().filter(|load| is_heavy(load)).map(|load| load.fresh.work()).sum();
+        let limit = limit.filter(|_| heavy > 0.0 && heavy >= SHARE_HOT * work);
+        // A shard that has slept has missed looks.
+        let looks = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
+        let mut hot = self.hot().count();
+        for load in &mut self.loads.0 {
+            let is_held = self.control.is_some() && load.heat.is_some() && looks < SUSPICION_MAX;
+            if let Some(limit) = limit.filter(|_| is_heavy(load)) {
+                load.suspicion = (load.suspicion + 1).min(SUSPICION_MAX);
+                if load.suspicion >= SUSPICION_HOT && load.heat.is_none() && hot < HOT_MAX {
+                    (load.heat, load.suspicion, hot) = (Some((now, limit)), SUSPICION_MAX, hot + 1);
+                }
+            } else if is_held && load.fresh.work() > SHARE_PUSHED_BACK * work {
+                load.suspicion = SUSPICION_MAX;
+            } else {
+                load.suspicion = load.suspicion.saturating_sub(looks);
+                load.heat = load.heat.filter(|_| load.suspicion > 0);
+            }
+            if load.fresh.batches > 0.0 {
+                load.is_bystander = load.suspicion == 0;
+            }
+        }
+        if limit.is_some() {
+            self.capacity = self.capacity.max(heavy / seconds);
+        } else if self.loads.0.iter().all(|load| load.suspicion == 0) {
+            self.capacity = 0.0;
+        }
+        let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
+        let is_at_ease = busy < BUSY_AT_EASE && span.behind_any * 4 <= span.work && !span.lacked_room;
+        let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
+        self.loads.fade(now, seconds, work);
+        self.steer(seen, limit.is_some());
+    }
+
+    /// Begins to push back, goes on with it, or ends it. With nobody else on its shard a hot partition has all of it.
+    fn steer(&mut self, seen: Seen, is_overloaded: bool) {
+        let has_bystanders = self.loads.0.iter().any(|load| load.is_bystander && load.suspicion == 0);
+        self.control = match self.control {
+            _ if !self.pushes_back || !has_bystanders || self.hot().next().is_none() => None,
+            Some(control) => control.next(seen),
+            None => is_overloaded.then(|| Control::new(self.capacity, self.hot().map(Load::usual).sum(), self.shards)),
+        };
+    }
+
+    pub(super) fn hot(&self) -> impl Iterator<Item = &Load> {
+        self.loads.0.iter().filter(|load| load.heat.is_some())
+    }
+
+    /// What each shard of the node may let through for the hot partitions of this one, while they are pushed back.
+    pub(super) fn pace(&self) -> Option<Pace> {
+        let work_per_second = self.control?.for_each_shard();
+        let mut hot = self.hot().map(|load| load.partition);
+        Some(Pace { partitions: core::array::from_fn(|_| hot.next()), work_per_second })
+    }
+}

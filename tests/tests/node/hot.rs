@@ -1,0 +1,37 @@
+//! The busiest partitions of a cluster, asked of any of its nodes.
+
+use ringmain_client::{ProduceRecord, ProducerConfig};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::hot::{HotRequest, HotResponse};
+
+use super::cluster::{Cluster, create, wait};
+
+#[test]
+fn every_node_names_partition_and_key_whoever_leads_and_says_who_did_not_answer() {
+    let mut cluster = Cluster::start_with(3);
+    let client = cluster.client(0);
+    create(&client, "orders", 100, 3);
+    let producer = client.producer(ProducerConfig::default());
+    let order = || {
+        let record = ProduceRecord::new("an order").key("sale-item-123");
+        producer.send("orders", &record).unwrap().wait().unwrap();
+    };
+    let named = |told: &HotResponse| {
+        let all = told.shards.iter().flat_map(|shard| &shard.partitions);
+        let keys = all.filter_map(|busy| Some((busy.index.get(), busy.keys.as_ref()?.first()?.head.clone()?)));
+        keys.collect::<Vec<_>>()
+    };
+    for place in 0..3 {
+        let asked = cluster.client(place);
+        let ask = || {
+            (0..30).for_each(|_| order());
+            asked.hot_partitions(HotRequest::default()).unwrap()
+        };
+        let told = wait(ask, |told| !named(told).is_empty() && told.unheard.is_empty());
+        assert_eq!((named(&told), told.shards.len()), (vec![(38, b"sale-item-123".to_vec())], 9));
+    }
+    let here = client.hot_partitions(HotRequest { this_node_only: true }).unwrap();
+    assert_eq!((here.shards.len(), here.unheard), (3, Vec::new()));
+    cluster.stop_node(2);
+    wait(|| client.hot_partitions(HotRequest::default()).unwrap(), |told| told.unheard == [NodeId(3)]);
+}
