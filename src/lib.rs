@@ -22,5 +22,6 @@ mod documents;
 mod gateway;
 mod native;
 mod plural;
+mod traces;
 pub mod transactions;
 mod wrong_port;

@@ -176,6 +176,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
     Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },
     Step { when: When::Full, ..proof("http", 600, HTTP) },
+    Step { when: When::Full, ..proof("interop-traces", 600, &["interop", "traces"]) },
     check("release", When::Full, 900, &["cargo", "build", "--release", "--package", "ringmain"]),
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
 ];

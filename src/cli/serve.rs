@@ -7,6 +7,7 @@ mod listeners;
 mod logins;
 mod made_directories;
 mod tls;
+mod traces;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -137,6 +138,8 @@ pub(super) struct ServeArguments {
     logins: LoginArguments,
     #[command(flatten)]
     connections: connections::ConnectionArguments,
+    #[command(flatten)]
+    traces: traces::TraceArguments,
     /// Let the kernel choose the core of each shard.
     #[arg(long)]
     no_pin: bool,
@@ -180,7 +183,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     }
     setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
-    setup = connections::limit(setup, &values)?;
+    setup = traces::export(connections::limit(setup, &values)?, &values)?;
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
@@ -229,6 +232,7 @@ pub(super) fn check(values: &Values) -> Result<(), Failure> {
     demand(values)?;
     logins::user_rules(values)?;
     logins::lifetime(values)?;
+    traces::of(values)?;
     kafka(Setup::new(options), values).map(drop)
 }
 
@@ -281,6 +285,7 @@ impl ServeArguments {
             .chain(self.tls.flags())
             .chain(self.logins.flags())
             .chain(self.connections.flags())
+            .chain(self.traces.flags())
             .filter_map(|(name, text)| Some((name, text.clone()?)));
         given.chain(self.no_pin.then(|| ("node.pin", false.to_string()))).collect()
     }

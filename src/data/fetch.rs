@@ -483,6 +483,7 @@ impl ShardHost {
                     self.fetch_error(part.partition, code)
                 }
             };
+            self.trace_fetched(part, &batches);
             if let Asker::Peer(peer, request) = here.asker {
                 // What is sent to another node waits on its connection, which has a bound of its own.
                 self.answer_read(peer, request, &fetched_part, batches);

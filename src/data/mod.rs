@@ -14,6 +14,7 @@ pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod segment_reads;
 mod timestamps;
+mod traced;
 
 use core::time::Duration;
 
@@ -21,6 +22,7 @@ use bytes::Bytes;
 use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
+use ringmain_shard::time::Mono;
 use ringmain_wal::state::AbortedTransaction;
 use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
@@ -131,6 +133,8 @@ pub struct ForwardedBatch {
     pub sender: Option<Sender>,
     /// As the client sent it.
     pub batch: Bytes,
+    /// Since when its request was there.
+    pub arrived: Mono,
 }
 
 /// What became of one batch.

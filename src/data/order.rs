@@ -182,11 +182,11 @@ impl ShardHost {
             Order::ByClient => None,
         };
         let Some((header, is_behind)) = numbered else {
-            return self.produce_here(now, partition, (acks, order, within), batch, ticket);
+            return self.produce_traced(now, partition, (acks, order, within), batch, ticket);
         };
         let is_behind = self.refusals.of_partitions.is_behind(now.mono, partition, &header) || is_behind;
         let order = Order::ByBroker { is_behind };
-        let mut begun = self.produce_here(now, partition, (acks, order, within), batch, ticket);
+        let mut begun = self.produce_traced(now, partition, (acks, order, within), batch, ticket);
         if let Some(Err(error)) = &mut begun.result {
             match error.reason {
                 Reason::OutOfOrderSequence | Reason::UnknownProducer if is_behind => {

@@ -108,6 +108,7 @@ impl ShardHost {
             arrived,
             is_portion,
         }));
+        self.trace_received(arrived);
         let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
         for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
             if is_for_leader && self.is_left_to_others(partition) {
@@ -146,6 +147,7 @@ impl ShardHost {
                     order,
                     sender,
                     batch,
+                    arrived,
                 });
             }
         }
@@ -176,9 +178,10 @@ impl ShardHost {
         let number = self.requests.next_number();
         let mut missing = 0;
         let mut parts = Vec::with_capacity(batches.len());
-        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch }) in
+        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch, arrived }) in
             batches.iter().enumerate()
         {
+            self.trace_received(*arrived);
             let Begun { result, append_time, log_start } = self.produce_for_sender(
                 now,
                 *partition,
@@ -226,7 +229,8 @@ impl ShardHost {
         let has_copy = self.catalog.copies(partition).contains(&peer.node);
         let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
-            self.produce_here(
+            self.trace_received(now.mono);
+            self.produce_traced(
                 now,
                 partition,
                 (acks, Order::ByClient, Within::Nothing),

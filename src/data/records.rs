@@ -9,6 +9,7 @@ use ringmain_wire::ids::TimestampMs;
 
 use super::timestamps::{TimeLimits, WrongTime};
 use super::{PartError, RefusedRecord};
+use crate::traces::Sieve;
 
 /// More are counted and not named: what is told of a batch takes no more memory than a small one.
 const REFUSED_NAMED_MAX: usize = 1_000;
@@ -35,6 +36,8 @@ pub(crate) struct RecordJudge {
     check: RecordCheck,
     /// When the last batch came, and what those that came then have left of [`SPARE_BYTES`].
     spare: Option<(Mono, usize)>,
+    /// Keeps the records whose traces are recorded.
+    pub(super) sieve: Sieve,
 }
 
 /// What is wrong with a record that can be read.
@@ -74,7 +77,8 @@ impl RecordJudge {
         let usual_bytes = batch.len().saturating_mul(USUAL_RATIO);
         let bytes_max = (usual_bytes + spare_bytes).min(DECOMPRESSED_BYTES_MAX);
         let mut refused = Refused::of(batch);
-        let newest = self.check.check(batch, bytes_max, |record| {
+        let newest = self.check.check_with_headers(batch, bytes_max, |record, headers| {
+            self.sieve.look(record.place, headers);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.place, fault);
             }

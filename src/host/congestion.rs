@@ -502,6 +502,7 @@ mod tests {
                 order: Order::ByClient,
                 sender: None,
                 batch: Bytes::new(),
+                arrived: NOW,
             }];
             host.handle_sent_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
             host.handle_sent_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
@@ -553,6 +554,7 @@ mod tests {
                 order: Order::ByClient,
                 sender: None,
                 batch: half.clone(),
+                arrived: NOW,
             };
             let batches = vec![batch(0), batch(1)];
             // Another node leads one of the partitions: the store needs no room for that.

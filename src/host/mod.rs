@@ -183,6 +183,7 @@ pub struct ShardHost {
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
     pub(crate) transactions: Transactions,
+    pub(crate) traces: Option<Box<crate::traces::Traces>>,
     /// On shard 0.
     pub(crate) former_logs: Option<FormerLogRemoval>,
     /// Shard 0 knows that nothing here rests on logs of former starts.
@@ -245,6 +246,7 @@ impl ShardHost {
             life: Life::Serving,
             kafka: KafkaSettings::default(),
             transactions: Transactions::new(identity.shards),
+            traces: None,
             former_logs: former_logs.map(|logs| FormerLogRemoval::new(logs, identity.shards)),
             told_former_logs: false,
             truncated: VecDeque::new(),
@@ -350,6 +352,7 @@ impl ShardHost {
         result: Result<Appended, PartError>,
         effects: &mut Effects<Mail>,
     ) {
+        self.trace_settled(now, ticket, &result);
         let (request, part) = requests::of_ticket(ticket);
         match self.requests.get_mut(request) {
             Some(Waiting::Produce(_)) => self.handle_produced(now, request, part, result),
@@ -376,6 +379,7 @@ impl ShardHost {
 
     /// Tells who waited for batches what became of them.
     fn handle_completions(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.trace_progress(now);
         while let Some(Completion { ticket, result }) = self.store.poll_completion() {
             let result = result.map_err(|code| match code {
                 Reason::TimedOut => self.why_timed_out(),

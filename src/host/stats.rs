@@ -309,6 +309,7 @@ impl ShardHost {
         counters
             .chain(self.connection_counters())
             .chain(self.room_counter())
+            .chain(self.trace_counters())
             .chain(self.encryption_counters())
             .chain(self.login_counters())
             .chain(self.kafka.disk.counters(self.identity.shard))

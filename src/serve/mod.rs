@@ -19,6 +19,7 @@ mod reserve;
 mod setup;
 mod shards;
 mod stop;
+mod traces;
 mod wall_clock;
 
 use std::io::Write;
@@ -72,6 +73,8 @@ pub use setup::Setup;
 use shards::{Shard, ShardEvent, Shards};
 pub(crate) use stop::ignores_hang_up;
 use stop::{StopRequest, StopRequests};
+use traces::Exporter;
+pub use traces::TraceSettings;
 
 /// Memory for appends that no write has begun for, a shard.
 const GATHERED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -205,6 +208,8 @@ struct Node {
     disk: DiskRoom,
     /// Where it was asked for.
     tls: Option<Arc<Tls>>,
+    /// Sends spans, until it is dropped.
+    exporter: Option<Exporter>,
     /// Released when the node is gone.
     directory: DataDirectory,
 }
@@ -297,6 +302,11 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let cores = cores::of_shards(options.shards, options.pin_cores);
     let disk = kafka.disk.clone();
     let encryption = tls.as_deref().map(|tls| encryption::of(tls, setup.logins));
+    let exporter = setup
+        .traces
+        .as_ref()
+        .map(|settings| Exporter::start(settings, (superblock.cluster_id, node), options.shards, seed));
+    let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
         (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
@@ -355,6 +365,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             direct_io,
             files,
             seats: Arc::clone(&seats),
+            traces: exporter.as_ref().map(Exporter::outlet),
             last_seen,
             core: cores[usize::from(number)],
             spin: options.spin,
@@ -366,7 +377,19 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     }
     let shards = Shards::spawn(shards)?;
     let http_port = ports.http;
-    Ok(Node { addresses, driver, shards, http_port, http: None, voucher, reserves, disk, tls, directory })
+    Ok(Node {
+        addresses,
+        driver,
+        shards,
+        http_port,
+        http: None,
+        voucher,
+        reserves,
+        disk,
+        tls,
+        exporter,
+        directory,
+    })
 }
 
 impl Node {
@@ -480,6 +503,7 @@ impl Node {
             }
         }
         self.reserves.into_iter().for_each(Reserves::leave);
+        drop(self.exporter);
         info!("stopped");
         Ok(())
     }

@@ -16,7 +16,7 @@ use crate::tls::TlsSettings;
 
 use super::ports::Addresses;
 use super::stop::StopRequests;
-use super::{Beside, Driver, ServeError, ServeOptions, announce, logins, now, run};
+use super::{Beside, Driver, ServeError, ServeOptions, TraceSettings, announce, logins, now, run};
 
 /// Everything that a broker is started with.
 #[derive(Clone, Debug)]
@@ -40,6 +40,7 @@ pub struct Setup {
     pub(super) connection_limits: ConnectionLimits,
     /// Its number is the one that its data directory has, or that a cluster gives it.
     pub(super) takes_any_id: bool,
+    pub(super) traces: Option<TraceSettings>,
 }
 
 /// How a node works with others.
@@ -104,6 +105,7 @@ impl Setup {
             rack: None,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             takes_any_id: false,
+            traces: None,
         }
     }
 
@@ -238,6 +240,12 @@ impl Setup {
     #[must_use]
     pub fn with_tls(self, settings: TlsSettings) -> Self {
         Self { tls: Some(settings), ..self }
+    }
+
+    /// The same; it sends spans of sampled records to that collector.
+    #[must_use]
+    pub fn with_traces(self, settings: TraceSettings) -> Self {
+        Self { traces: Some(settings), ..self }
     }
 
     /// The same; its clients can log in, or have to.

@@ -30,6 +30,7 @@ use crate::host::{HostConfig, ShardHost};
 use crate::kafka::KafkaSettings;
 use crate::peer::Links;
 use crate::tls::Standing;
+use crate::traces::Outlet;
 use crate::wrong_port::ClientPorts;
 
 /// Everything that one shard's thread is given.
@@ -60,6 +61,8 @@ pub(super) struct Shard {
     pub(super) files: FileShare,
     /// Where all shards count their clients.
     pub(super) seats: Arc<Seats>,
+    /// Where its spans go, if it makes any.
+    pub(super) traces: Option<Outlet>,
     /// When the broker wrote last before this start.
     pub(super) last_seen: Option<TimestampMs>,
     pub(super) core: Option<usize>,
@@ -188,6 +191,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         direct_io,
         files: FileShare { connections_max, segment_files_max },
         seats,
+        traces,
         last_seen,
         core,
         spin,
@@ -226,6 +230,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_seats(seats, connections_max);
         host.set_driver(driver.runs_on());
         host.set_encryption(told);
+        host.set_traces(traces);
         if keeps_room {
             host.set_room_kept();
         }

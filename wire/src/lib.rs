@@ -11,3 +11,4 @@ pub mod kafka;
 pub mod native;
 pub mod partitioner;
 pub mod peer;
+pub mod trace_context;

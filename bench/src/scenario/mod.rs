@@ -55,6 +55,9 @@ pub struct Scenario {
     /// How batches are compressed: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     #[serde(with = "codec_name")]
     pub compression: Codec,
+    /// Every record has a header `traceparent`, and so many in a hundred are sampled; `None`: no headers. Ringmain and Kafka only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sampled_percent: Option<f64>,
     /// Which acknowledgement is waited for; a target's URL may say otherwise.
     pub acks: Acks,
     /// Topics of the run's own.
@@ -95,6 +98,7 @@ impl Default for Scenario {
             batch_records: 1,
             linger_ms: 0.0,
             compression: Codec::None,
+            sampled_percent: None,
             acks: Acks::default(),
             topics: 1,
             partitions: 1,
@@ -163,6 +167,11 @@ impl Scenario {
             (self.batch_records > 0, "batch_records", "at least 1"),
             (request_bytes <= 16 << 20, "batch_records", "such that a request has at most 16 MiB"),
             ((0.0..=60_000.0).contains(&self.linger_ms), "linger_ms", "from 0 to 60,000"),
+            (
+                self.sampled_percent.is_none_or(|share| (0.0..=100.0).contains(&share)),
+                "sampled_percent",
+                "from 0 to 100",
+            ),
             ((1..=1_000).contains(&self.topics), "topics", "from 1 to 1,000"),
             ((1..=100_000).contains(&self.partitions), "partitions", "from 1 to 100,000"),
             (self.replicas.is_none_or(|copies| (1..=100).contains(&copies)), "replicas", "from 1 to 100"),

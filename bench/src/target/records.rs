@@ -1,12 +1,19 @@
 //! The records of one request, in one buffer that is used again.
 
+use ringmain_wire::batch::BatchBuilder;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::trace_context::{TRACEPARENT, TRACEPARENT_BYTES};
+
+/// What the header `traceparent` takes in a batch.
+const HEADER_BYTES: usize = TRACEPARENT.len() + TRACEPARENT_BYTES + 2;
 
 /// Records for one partition, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     bytes: Vec<u8>,
     spans: Vec<Span>,
+    /// One for each record, or none at all.
+    parents: Vec<[u8; TRACEPARENT_BYTES]>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +47,29 @@ impl Records {
         self.spans.push(Span { timestamp, start, key_bytes, value_bytes });
     }
 
+    /// Gives the last record a header `traceparent`. All records have one, or none has.
+    pub fn push_parent(&mut self, value: [u8; TRACEPARENT_BYTES]) {
+        self.parents.push(value);
+    }
+
+    /// Bytes of all headers.
+    pub fn header_bytes(&self) -> usize {
+        self.parents.len() * HEADER_BYTES
+    }
+
+    /// Appends all records to a batch, with their headers.
+    pub fn append_to(&self, batch: &mut BatchBuilder) {
+        for (place, Record { timestamp, key, value }) in self.iter().enumerate() {
+            let header = self.parents.get(place).map(|parent| (TRACEPARENT.as_bytes(), Some(&parent[..])));
+            batch.append(timestamp, key, Some(value), header.as_slice());
+        }
+    }
+
     /// Forgets all records and keeps the room.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.spans.clear();
+        self.parents.clear();
     }
 
     /// How many there are.

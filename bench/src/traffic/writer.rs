@@ -3,6 +3,7 @@
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::trace_context::TraceParent;
 
 use super::Draft;
 use crate::scenario::{KeyChooser, LengthChooser, Scenario};
@@ -24,6 +25,7 @@ pub(super) struct Writer {
     stream: u32,
     next_sequence: u64,
     time: TimestampMs,
+    sampled_percent: Option<f64>,
 }
 
 impl Writer {
@@ -40,6 +42,7 @@ impl Writer {
             stream: 0,
             next_sequence: 0,
             time: TimestampMs(0),
+            sampled_percent: scenario.sampled_percent,
         }
     }
 
@@ -77,6 +80,12 @@ impl Writer {
         let body = &self.filler[place..place + value_bytes - head.len()];
         let key = draft.key.map(key_bytes);
         self.records.push(self.time, key.as_ref().map(<[u8; 8]>::as_slice), head, body);
+        if let Some(percent) = self.sampled_percent {
+            let span = self.random.next_u64().max(1);
+            let is_sampled = f64::from(span as u32) < percent / 100.0 * 2_f64.powi(32);
+            let trace = u128::from(self.run) << 64 | u128::from(span);
+            self.records.push_parent(TraceParent { trace, span, flags: is_sampled.into() }.to_bytes());
+        }
     }
 
     pub(super) fn records(&self) -> &Records {

@@ -24,6 +24,7 @@ const LOGIC: &[&str] = &[
     "src/kafka",
     "src/groups",
     "src/transactions",
+    "src/traces",
     "src/peer",
     "src/cluster",
 ];

@@ -5,6 +5,8 @@
 
 mod group;
 mod layout;
+#[cfg(feature = "opentelemetry")]
+mod telemetry;
 mod transactions;
 
 use std::future::Future;
@@ -289,6 +291,9 @@ impl Producer {
     /// # Errors
     /// The same.
     pub fn post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
+        if self.producer.has_spans() {
+            return self.carrier.wait(self.producer.post(topic, record));
+        }
         match self.producer.try_post(topic, record) {
             Ok(()) => Ok(()),
             Err(AppendError::Refused(error)) => Err(error),
@@ -303,6 +308,10 @@ impl Producer {
     /// # Errors
     /// The same.
     pub fn send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, ClientError> {
+        if self.producer.has_spans() {
+            let pending = self.carrier.wait(self.producer.send(topic, record))?;
+            return Ok(PendingDelivery { pending, carrier: Arc::clone(&self.carrier) });
+        }
         let pending = match self.producer.try_send(topic, record) {
             Ok(pending) => pending,
             Err(AppendError::Refused(error)) => return Err(error),

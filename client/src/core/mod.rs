@@ -16,6 +16,7 @@ mod cluster;
 mod connection;
 mod consumer;
 mod ends;
+mod fetch_span;
 mod following;
 mod greeting;
 pub(crate) mod group;
@@ -159,15 +160,28 @@ impl Default for ClientConfig {
 /// What a request on a connection is for.
 #[derive(Debug)]
 pub(crate) enum Purpose {
-    Metadata { tells_leaders: bool },
+    Metadata {
+        tells_leaders: bool,
+    },
     Pulse,
     Request(RequestId),
     Ends(RequestId),
     Inquiry(RequestId),
     Group(RequestId),
     Identity(ProducerKey),
-    Produce { producer: ProducerKey, is_leader: bool, batches: Vec<SentBatch>, sent_at: Duration },
-    Fetch { consumer: ConsumerKey, shard: NodeShard, parts: Vec<SentFetch>, sent_at: Duration },
+    Produce {
+        producer: ProducerKey,
+        is_leader: bool,
+        batches: Vec<SentBatch>,
+        sent_at: Duration,
+    },
+    Fetch {
+        consumer: ConsumerKey,
+        shard: NodeShard,
+        parts: Vec<SentFetch>,
+        sent_at: Duration,
+        span: tracing::Span,
+    },
 }
 
 /// One client: its connections, metadata, producers, consumers and questions. View: one process.

@@ -138,7 +138,8 @@ impl ClientCore {
                 self.handle_moved(now, lane, &moved);
                 Ok(())
             }
-            Purpose::Fetch { consumer, shard, parts, sent_at } => {
+            Purpose::Fetch { consumer, shard, parts, sent_at, span } => {
+                super::fetch_span::end(span, payload.len(), body.as_ref().err());
                 self.metrics.fetches_answered += 1;
                 self.metrics.fetch_time += now.saturating_sub(sent_at);
                 let Some(consumer) = self.consumers.get_mut(&consumer) else { return Ok(()) };

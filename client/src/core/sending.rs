@@ -257,7 +257,8 @@ impl ClientCore {
                 if let Some((body, parts)) = consumer.poll_request(shard, shards, epoch_of) {
                     let deadline =
                         now.saturating_add(consumer.fetch_wait()).saturating_add(self.config.request_timeout);
-                    let purpose = Purpose::Fetch { consumer: key, shard, parts, sent_at: now };
+                    let span = super::fetch_span::begin(parts.len());
+                    let purpose = Purpose::Fetch { consumer: key, shard, parts, sent_at: now, span };
                     wire.send(Api::Fetch, &body, Vec::new(), deadline, purpose);
                 }
             }

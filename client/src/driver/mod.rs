@@ -19,6 +19,9 @@ mod producer;
 mod quotas;
 mod receipt;
 mod records;
+mod spans;
+#[cfg(feature = "opentelemetry")]
+mod telemetry;
 mod transactions;
 mod users;
 
@@ -61,6 +64,7 @@ pub struct Client {
     lifetime: Arc<Lifetime>,
     /// How long this handle asks about groups again that nobody can answer for.
     group_patience: Duration,
+    tracer: spans::Tracer,
 }
 
 impl Client {
@@ -132,7 +136,11 @@ impl Client {
             turned_away: security.voucher().map(|voucher| voucher.turned_away.clone()),
         });
         tokio::spawn(carrier::carry(Arc::clone(&shared)));
-        let client = Self { lifetime: Arc::new(Lifetime { shared }), group_patience: request_timeout };
+        let client = Self {
+            lifetime: Arc::new(Lifetime { shared }),
+            group_patience: request_timeout,
+            tracer: spans::Tracer::default(),
+        };
         client
             .shared()
             .wait_for(|state| match &state.phase {

@@ -1,5 +1,7 @@
 //! Producer handles.
 
+mod in_span;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,7 +80,7 @@ impl Producer {
     /// # Errors
     /// Those of [`Producer::send`].
     pub async fn post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
-        self.take(topic, record, |_, _| ()).await
+        self.take_in_span(topic, record, |_, _| ()).await
     }
 
     /// Takes a record into the buffer, waiting while there is no room, and returns the future of its outcome.
@@ -93,7 +95,7 @@ impl Producer {
         topic: &str,
         record: &ProduceRecord<'_>,
     ) -> Result<PendingDelivery, ClientError> {
-        self.take(topic, record, |state, taken| self.receipt(state, taken)).await
+        self.take_in_span(topic, record, |state, taken| self.receipt(state, taken)).await
     }
 
     /// Takes a record into the buffer if that is possible at once.
@@ -101,7 +103,7 @@ impl Producer {
     /// # Errors
     /// [`AppendError::Full`] and [`AppendError::AwaitingMetadata`] pass; see [`Producer::send`], which waits.
     pub fn try_send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, AppendError> {
-        self.try_take(topic, record, |state, taken| self.receipt(state, taken))
+        self.try_take_in_span(topic, record, |state, taken| self.receipt(state, taken))
     }
 
     /// [`Producer::try_send`] for whoever does not ask what became of the record.

@@ -56,6 +56,7 @@ pub(super) struct Receipts {
     failure: Option<ClientError>,
     /// Records that failed since then, and nobody waited for: they were posted.
     lost: usize,
+    pub(super) spans: super::spans::OpenSpans,
 }
 
 impl PendingDelivery {
@@ -111,6 +112,7 @@ impl Receipts {
 
     /// Tells the outcome of a batch to all who wait for it.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
+        self.spans.end(&delivery);
         if let Err(error) = &delivery.outcome {
             self.failure.get_or_insert_with(|| error.clone());
         }

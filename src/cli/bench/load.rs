@@ -53,6 +53,10 @@ pub(super) struct LoadFlags {
     /// Compression of the batches: none, gzip, snappy, lz4 or zstd [default: none].
     #[arg(long, short = 'z', value_name = "CODEC")]
     compression: Option<Codec>,
+    /// Give every record a header traceparent, and mark so many in a hundred as sampled; Ringmain and Kafka only [default: no
+    /// headers].
+    #[arg(long, value_name = "PERCENT")]
+    sampled_percent: Option<f64>,
     /// Which acknowledgement is waited for, 1 or all; ?acks= in a target's URL wins over it [default: all].
     #[arg(long, value_name = "ACKS")]
     acks: Option<Acks>,
@@ -139,6 +143,7 @@ impl LoadFlags {
         set(&mut scenario.batch_records, &self.batch_records);
         set(&mut scenario.linger_ms, &self.linger.map(|linger| linger.as_secs_f64() * 1e3));
         set(&mut scenario.compression, &self.compression);
+        scenario.sampled_percent = self.sampled_percent.or(scenario.sampled_percent);
         set(&mut scenario.acks, &self.acks);
         if self.replicas.is_some() {
             scenario.replicas = self.replicas;

@@ -110,6 +110,21 @@ const NUMBERS: &[(&str, &str, &str)] = &[
         "certificate_renewal_refused",
         "1 while the files of the certificate hold something that cannot be used.",
     ),
+    (
+        "trace_spans_exported_total",
+        "trace_spans_exported_total",
+        "Spans that the collector took; shard 0 counts them for all.",
+    ),
+    (
+        "trace_spans_dropped_total",
+        "trace_spans_dropped_total",
+        "Spans lost to the limit, a full queue, or a collector that did not take them.",
+    ),
+    (
+        "trace_batches_skipped_total",
+        "trace_batches_skipped_total",
+        "Batches that were not searched for sampled records, because of the limit.",
+    ),
     ("tls_handshakes_total", "tls_handshakes_total", "Connections made over TLS, but for those of HTTP."),
     (
         "tls_handshakes_failed_total",

@@ -10,7 +10,7 @@ use ringmain_shard::partition::Admission;
 use ringmain_shard::partition::producers::Newcomers;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
-use ringmain_shard::time::Now;
+use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
@@ -56,6 +56,8 @@ struct Held {
     /// With the question that it has caused.
     bytes: usize,
     ticket: Ticket,
+    /// For its spans.
+    received: Mono,
 }
 
 impl Gates {
@@ -121,8 +123,8 @@ impl ShardHost {
             Order::ByBroker { .. } if sender.enrols => Order::ByBroker { is_behind: true },
             order => order,
         };
-        let held =
-            Held { order, can_abort: sender.can_abort, batch: Bytes::copy_from_slice(batch), bytes, ticket };
+        let (batch, received) = (Bytes::copy_from_slice(batch), self.traced_since());
+        let held = Held { order, can_abort: sender.can_abort, batch, bytes, ticket, received };
         self.transactions.gates.bytes += bytes;
         self.transactions.gates.held.entry((partition, holder)).or_default().push(held);
         Begun { result: None, append_time: None, log_start }
@@ -139,10 +141,11 @@ impl ShardHost {
     /// The coordinator has answered, or could not be asked.
     pub(super) fn open_gate(&mut self, now: Now, key: GateKey, answer: &Answer, effects: &mut Effects<Mail>) {
         let (partition, _) = key;
-        for Held { order, can_abort, batch, bytes, ticket } in
+        for Held { order, can_abort, batch, bytes, ticket, received } in
             self.transactions.gates.held.remove(&key).unwrap_or_default()
         {
             self.transactions.gates.bytes -= bytes;
+            self.trace_received(received);
             let result = if let &Answer::Enrolled(position) = answer {
                 let terms = (order, Within::Transaction(Some(position)));
                 let begun = self.produce_in_transaction(now, partition, terms, &batch, ticket);

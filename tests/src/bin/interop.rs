@@ -75,6 +75,8 @@ enum Trial {
     Quotas,
     /// Every path of HTTP, as `/openapi.json` describes it.
     Http,
+    /// One order is one trace, from a Java producer through the broker to the Rust consumer.
+    Traces,
 }
 
 fn client(name: &str) -> Result<&'static Client, String> {
@@ -110,8 +112,8 @@ fn run(
     Arguments { trials, clients, broker, kills, seconds, network }: Arguments,
 ) -> Result<bool, Box<dyn Error>> {
     let trials = if trials.is_empty() { Trial::value_variants().to_vec() } else { trials };
-    // HTTP needs none of them.
-    let are_needed = trials.iter().any(|trial| !matches!(trial, Trial::Http));
+    // HTTP and traces need none of them.
+    let are_needed = trials.iter().any(|trial| !matches!(trial, Trial::Http | Trial::Traces));
     let clients = if clients.is_empty() && are_needed { CLIENTS.iter().collect() } else { clients };
     let logs = tempfile::tempdir()?;
     let programs = Programs::install(clients, logs.path())?;
@@ -142,6 +144,7 @@ fn run(
             Trial::Logins => interop::logins(&programs),
             Trial::Quotas => interop::quotas(&programs),
             Trial::Http => interop::http(&programs),
+            Trial::Traces => interop::traces(&programs),
         };
         findings.facts.iter().for_each(|fact| println!("{fact}"));
         findings.complaints.iter().for_each(|complaint| println!("WRONG {complaint}"));

@@ -106,6 +106,23 @@ impl Package {
                 -DincludeScope=runtime -DoutputDirectory=\"$PWD/lib\"
             javac -cp 'lib/*' -d . \"$sources/java/smoke/Smoke.java\"",
     };
+    /// OpenTelemetry's agent for Java, and a producer for it.
+    pub(super) const AGENT: Self = Self {
+        name: "agent",
+        has: "Order.class",
+        made_of: &["java/agent/pom.xml", "java/agent/Order.java"],
+        script:
+            "mvn --quiet --batch-mode --file \"$sources/java/agent/pom.xml\" dependency:copy-dependencies \
+                -Dmdep.stripVersion -DoutputDirectory=\"$PWD\"
+            javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/agent/Order.java\"",
+    };
+    /// The part of the OpenTelemetry Collector that takes spans. Without optimisation it is built sooner.
+    pub(super) const COLLECTOR: Self = Self {
+        name: "collector",
+        has: "collector",
+        made_of: &["collector/go.mod", "collector/go.sum", "collector/main.go"],
+        script: "out=$PWD && cd \"$sources/collector\" && go build -gcflags='all=-N -l' -o \"$out/collector\" .",
+    };
     pub(super) const KCAT: Self = Self {
         name: "kcat",
         has: "kcat",

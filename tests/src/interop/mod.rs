@@ -28,6 +28,7 @@ mod recreation;
 mod restart;
 mod streams;
 mod tools;
+mod traces;
 mod transactions;
 
 use self::error::InteropError;
@@ -43,7 +44,7 @@ pub use self::{
     full_disk::run as full_disk, groups::run as groups, groups::run_alike as cooperation, http::run as http,
     logins::run as logins, moves::run as moves, permissions::run as permissions, quotas::run as quotas,
     recreation::run as recreation, restart::run as restart, streams::run as streams, tools::run as tools,
-    transactions::run as transactions,
+    traces::run as traces, transactions::run as transactions,
 };
 
 /// What a trial found.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringmain::groups::GroupSettings;
 use ringmain::peer::PeerAddress;
-use ringmain::serve::{Beside, Driver, LoopbackPorts, ServeOptions, Setup};
+use ringmain::serve::{Beside, Driver, LoopbackPorts, ServeOptions, Setup, TraceSettings};
 use ringmain::tls::TlsSettings;
 use ringmain_client::blocking::Client;
 use ringmain_client::{
@@ -32,6 +32,7 @@ pub(super) struct Cluster {
     encrypted: Vec<Option<(TlsSettings, PathBuf)>>,
     /// Of each node.
     shards: u16,
+    traces: Option<TraceSettings>,
     _ports: LoopbackPorts,
 }
 
@@ -45,6 +46,13 @@ impl Cluster {
     /// The same with so many shards a node.
     pub(super) fn start_with(shards: u16) -> Self {
         let mut cluster = Self { shards, ..Self::of_three() };
+        cluster.start_all();
+        cluster
+    }
+
+    /// The same with nodes that send spans.
+    pub(super) fn start_traced(settings: TraceSettings) -> Self {
+        let mut cluster = Self { traces: Some(settings), ..Self::of_three() };
         cluster.start_all();
         cluster
     }
@@ -65,7 +73,7 @@ impl Cluster {
         let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
         let directories: Vec<_> = (0..3).map(|_| directory()).collect();
         let nodes = vec![None, None, None];
-        Self { peers, nodes, directories, encrypted: vec![None; 3], shards: 2, _ports: ports }
+        Self { peers, nodes, directories, encrypted: vec![None; 3], shards: 2, traces: None, _ports: ports }
     }
 
     fn start_all(&mut self) {
@@ -95,6 +103,7 @@ impl Cluster {
             Some((settings, _)) => setup.with_tls(settings.clone()),
             None => setup,
         };
+        let setup = self.traces.iter().cloned().fold(setup, Setup::with_traces);
         let rpc = SocketAddr::from(([127, 0, 0, 1], peer.port));
         self.nodes[place] = Some(setup.with_peers(rpc, self.peers.clone()).start().unwrap());
     }

@@ -14,6 +14,7 @@ mod openapi;
 mod partners;
 mod peers;
 mod tls;
+mod traces;
 mod transactions;
 mod web;
 

@@ -1,6 +1,6 @@
 //! What a broker asks of the records of a batch, in one pass over them.
 
-use super::{BatchError, RecordReader};
+use super::{BatchError, Headers, RecordReader};
 use crate::ids::TimestampMs;
 
 /// Reads over the records of one batch after the other. Those that are not compressed are read where they lie; the others in
@@ -41,6 +41,19 @@ impl RecordCheck {
         decompressed_bytes_max: usize,
         mut visit: impl FnMut(RecordFacts),
     ) -> Result<TimestampMs, BatchError> {
+        self.check_with_headers(batch, decompressed_bytes_max, |facts, _| visit(facts))
+    }
+
+    /// The same; `visit` is shown the headers of each record, too.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn check_with_headers(
+        &mut self,
+        batch: &[u8],
+        decompressed_bytes_max: usize,
+        mut visit: impl FnMut(RecordFacts, &Headers<'_>),
+    ) -> Result<TimestampMs, BatchError> {
         let reader = RecordReader::in_buffer(batch, decompressed_bytes_max, &mut self.decompressed);
         let checked = reader.and_then(|reader| {
             let base_offset = reader.header().base_offset.get();
@@ -48,12 +61,13 @@ impl RecordCheck {
             for (record, place) in reader.records().zip(0..) {
                 let record = record?;
                 newest = newest.max(record.timestamp);
-                visit(RecordFacts {
+                let facts = RecordFacts {
                     place,
                     offset_delta: (record.offset.get() - base_offset) as u32,
                     timestamp: record.timestamp,
                     has_key: record.key.is_some(),
-                });
+                };
+                visit(facts, &record.headers);
             }
             Ok(newest)
         });

@@ -29,14 +29,13 @@ impl KafkaProducer {
     }
 
     fn build_batch(&mut self, request: u32, partition: Partition, records: &Records) -> bytes::Bytes {
-        let records_bytes = records.payload_bytes() + records.len() * RECORD_HEAD_BYTES;
+        let records_bytes =
+            records.payload_bytes() + records.header_bytes() + records.len() * RECORD_HEAD_BYTES;
         let mut batch = BatchBuilder::with_capacity(self.codec, records_bytes);
         if let Some(numbering) = &mut self.numbering {
             numbering.number(&mut batch, request, partition, records.len());
         }
-        for record in records.iter() {
-            batch.append(record.timestamp, record.key, Some(record.value), &[]);
-        }
+        records.append_to(&mut batch);
         batch.finish().expect("a request has at least one record and less than 2 GiB")
     }
 }

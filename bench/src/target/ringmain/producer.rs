@@ -37,14 +37,13 @@ impl ProduceRequests {
 
 impl Producer for ProduceRequests {
     fn encode(&mut self, request: u32, partition: Partition, records: &Records, out: &mut Vec<u8>) {
-        let records_bytes = records.payload_bytes() + records.len() * RECORD_OVERHEAD_BYTES;
+        let records_bytes =
+            records.payload_bytes() + records.header_bytes() + records.len() * RECORD_OVERHEAD_BYTES;
         let mut batch = BatchBuilder::with_capacity(self.options.codec, records_bytes);
         if let Some(numbering) = &mut self.numbering {
             numbering.number(&mut batch, request, partition, records.len());
         }
-        for record in records.iter() {
-            batch.append(record.timestamp, record.key, Some(record.value), &[]);
-        }
+        records.append_to(&mut batch);
         let batch = batch.finish().expect("a request has records, and is of bounded length");
         let length = u32::try_from(batch.len()).expect("batches are bounded");
         let part = ProducePart {

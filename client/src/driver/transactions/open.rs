@@ -13,6 +13,7 @@ use super::line::Line;
 use super::{Standing, TransactionalProducer};
 use crate::core::producer::outbox::{Gathered, Outbox};
 use crate::core::{AppendError, ProduceRecord, Topic};
+use crate::driver::spans::SendSpan;
 use crate::driver::{GroupConsumer, since_epoch};
 use crate::error::{ClientError, Fault};
 
@@ -48,7 +49,14 @@ impl<'a> Transaction<'a> {
     /// When the record cannot be produced, or something of the transaction has failed before.
     pub async fn send(&mut self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
         tokio::task::coop::consume_budget().await;
-        let taken = self.take(topic, record).await;
+        let client = &self.producer.line.client;
+        let span = client.has_spans().then(|| SendSpan::begin(client, topic, record));
+        let headers = span.as_ref().map(|span| span.headers(record));
+        let record = headers.as_ref().map_or(*record, |headers| record.headers(headers));
+        let taken = self
+            .take(topic, &record)
+            .await
+            .inspect_err(|error| span.iter().for_each(|span| span.fail(error)));
         self.note(taken)
     }
 

@@ -1,5 +1,7 @@
 //! Every setting of a broker: its name in the file, its flag, its unit, its default, and how it is read.
 
+pub(in crate::cli) mod traces;
+
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -402,6 +404,10 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "how often each shard reads all of its segments",
         check: |text| parse_period(text).map(drop),
     },
+    traces::URL,
+    traces::HEADERS_FILE,
+    traces::CA,
+    traces::RATE,
 ];
 
 impl Key {

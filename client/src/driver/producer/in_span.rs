@@ -1,0 +1,66 @@
+//! Takes a record within its spans, where anybody wants them.
+
+use std::sync::Arc;
+
+use super::{Producer, Taken};
+use crate::core::{AppendError, ProduceRecord};
+use crate::driver::State;
+use crate::driver::spans::SendSpan;
+use crate::error::ClientError;
+
+impl Producer {
+    /// Whether each try to take a record leaves a span.
+    pub(crate) fn has_spans(&self) -> bool {
+        self.handle.client.has_spans()
+    }
+
+    /// [`Producer::take`], within spans that end with the outcome of the record.
+    pub(super) async fn take_in_span<T>(
+        &self,
+        topic: &str,
+        record: &ProduceRecord<'_>,
+        then: impl Fn(&mut State, Taken) -> T,
+    ) -> Result<T, ClientError> {
+        let span = self.begin_span(topic, record);
+        let headers = span.as_ref().map(|span| span.headers(record));
+        let record = headers.as_ref().map_or(*record, |headers| record.headers(headers));
+        let taken = self
+            .take(topic, &record, |state, taken| then(self.keep(state, &taken, span.as_ref()), taken))
+            .await;
+        if let (Some(span), Err(error)) = (&span, &taken) {
+            span.fail(error);
+        }
+        taken
+    }
+
+    /// The same for [`Producer::try_take`].
+    pub(super) fn try_take_in_span<T>(
+        &self,
+        topic: &str,
+        record: &ProduceRecord<'_>,
+        then: impl Fn(&mut State, Taken) -> T,
+    ) -> Result<T, AppendError> {
+        let Some(span) = self.begin_span(topic, record) else { return self.try_take(topic, record, then) };
+        let headers = span.headers(record);
+        let then = |state: &mut State, taken| then(self.keep(state, &taken, Some(&span)), taken);
+        self.try_take(topic, &record.headers(&headers), then).inspect_err(|error| match error {
+            AppendError::Refused(error) => span.fail(error),
+            AppendError::Full => span.fail_with("BUFFER_FULL", "the producer's buffer is full"),
+            AppendError::AwaitingMetadata => {
+                span.fail_with("AWAITING_METADATA", "the topic is not known yet");
+            }
+        })
+    }
+
+    fn begin_span(&self, topic: &str, record: &ProduceRecord<'_>) -> Option<Arc<SendSpan>> {
+        self.has_spans().then(|| Arc::new(SendSpan::begin(&self.handle.client, topic, record)))
+    }
+
+    fn keep<'a>(&self, state: &'a mut State, taken: &Taken, span: Option<&Arc<SendSpan>>) -> &'a mut State {
+        if let Some(span) = span {
+            let receipts = state.receipts.get_mut(&self.handle.key).expect("kept as long as the handle");
+            receipts.spans.keep(taken.appended, span);
+        }
+        state
+    }
+}

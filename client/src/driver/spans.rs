@@ -1,0 +1,124 @@
+//! The spans of records that are sent: one of `tracing` where a subscriber wants it, one of OpenTelemetry where the client has a tracer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ringmain_wire::ids::{Offset, PartitionIndex};
+use tracing::field::{Empty, display};
+use tracing::{Level, Span};
+
+use super::Client;
+#[cfg(feature = "opentelemetry")]
+use super::telemetry::ProduceSpan;
+use crate::core::{Appended, BatchSerial, Delivery, ProduceRecord};
+use crate::error::ClientError;
+
+/// Whose spans they are, for filters.
+const TARGET: &str = "ringmain_client";
+
+/// Headers as a record has them.
+pub(super) type Headers<'a> = Vec<(&'a [u8], Option<&'a [u8]>)>;
+
+/// What records the spans of a client.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tracer {
+    #[cfg(feature = "opentelemetry")]
+    pub(super) telemetry: Option<Arc<opentelemetry::global::BoxedTracer>>,
+}
+
+/// The spans of one record. They end when this is dropped.
+#[derive(Debug)]
+pub(super) struct SendSpan {
+    plain: Span,
+    #[cfg(feature = "opentelemetry")]
+    telemetry: Option<ProduceSpan>,
+}
+
+impl Client {
+    /// Whether anybody wants spans of the records that it sends.
+    pub(super) fn has_spans(&self) -> bool {
+        self.tracer.is_set() || tracing::span_enabled!(target: TARGET, Level::DEBUG)
+    }
+}
+
+impl Tracer {
+    const fn is_set(&self) -> bool {
+        #[cfg(feature = "opentelemetry")]
+        return self.telemetry.is_some();
+        #[cfg(not(feature = "opentelemetry"))]
+        false
+    }
+}
+
+impl SendSpan {
+    /// Begins them as children of what the caller is in.
+    #[cfg_attr(
+        not(feature = "opentelemetry"),
+        expect(unused_variables, reason = "only OpenTelemetry looks at them")
+    )]
+    pub(super) fn begin(client: &Client, topic: &str, record: &ProduceRecord<'_>) -> Self {
+        Self {
+            plain: tracing::debug_span!(target: TARGET, "send", topic, partition = Empty, offset = Empty, error = Empty),
+            #[cfg(feature = "opentelemetry")]
+            telemetry: client
+                .tracer
+                .telemetry
+                .as_ref()
+                .map(|tracer| ProduceSpan::begin(tracer, topic, record)),
+        }
+    }
+
+    /// The headers that the record is to be sent with.
+    pub(super) fn headers<'a>(&'a self, record: &ProduceRecord<'a>) -> Headers<'a> {
+        #[cfg(feature = "opentelemetry")]
+        if let Some(span) = &self.telemetry {
+            return span.headers(record);
+        }
+        record.headers.to_vec()
+    }
+
+    /// The record was not taken, or not stored.
+    pub(super) fn fail(&self, error: &ClientError) {
+        self.fail_with(error.code().name(), &error.to_string());
+    }
+
+    /// The same, for a reason of that kind.
+    #[cfg_attr(
+        not(feature = "opentelemetry"),
+        expect(unused_variables, reason = "only OpenTelemetry tells the kind")
+    )]
+    pub(super) fn fail_with(&self, kind: &'static str, words: &str) {
+        self.plain.record("error", display(words));
+        #[cfg(feature = "opentelemetry")]
+        self.telemetry.iter().for_each(|span| span.fail(kind, words));
+    }
+
+    fn store(&self, partition: PartitionIndex, offset: Option<Offset>) {
+        self.plain.record("partition", partition.get()).record("offset", offset.map(Offset::get));
+        #[cfg(feature = "opentelemetry")]
+        self.telemetry.iter().for_each(|span| span.store(partition, offset));
+    }
+}
+
+/// The spans of one producer's records that have no outcome yet, with their places in their batches. Its buffer bounds them.
+#[derive(Debug, Default)]
+pub(super) struct OpenSpans {
+    batches: BTreeMap<BatchSerial, Vec<(u32, Arc<SendSpan>)>>,
+}
+
+impl OpenSpans {
+    /// Keeps that of a record that was just taken.
+    pub(super) fn keep(&mut self, appended: Appended, span: &Arc<SendSpan>) {
+        self.batches.entry(appended.batch).or_default().push((appended.place, Arc::clone(span)));
+    }
+
+    /// Ends those of a batch.
+    pub(super) fn end(&mut self, delivery: &Delivery) {
+        for (place, span) in self.batches.remove(&delivery.batch).into_iter().flatten() {
+            match &delivery.outcome {
+                Ok(stored) => span.store(delivery.partition, stored.offset(place)),
+                Err(error) => span.fail(error),
+            }
+        }
+    }
+}

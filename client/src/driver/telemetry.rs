@@ -1,0 +1,197 @@
+//! OpenTelemetry: W3C context into the headers of records and out again, and the spans `kafka.produce` and `kafka.consume`.
+//!
+//! Attributes have the names of OpenTelemetry's conventions for messaging, and beside them the former ones that dashboards still ask for.
+
+use std::sync::Arc;
+
+use opentelemetry::global::{BoxedTracer, get_text_map_propagator};
+use opentelemetry::propagation::{Extractor, Injector};
+use opentelemetry::trace::{
+    Span, SpanBuilder, SpanContext, SpanId, SpanKind, Status, TraceContextExt, TraceFlags, TraceId, Tracer,
+};
+use opentelemetry::{Context, KeyValue};
+use ringmain_wire::ids::{Offset, PartitionIndex};
+use ringmain_wire::trace_context::{TRACEPARENT, TraceParent};
+
+use super::Client;
+use super::spans::Headers;
+use crate::core::{ProduceRecord, Record};
+
+const TRACESTATE: &str = "tracestate";
+
+impl Client {
+    /// The same client; its producers, transactional ones too, give each record a span `kafka.produce` and send its context in the
+    /// headers `traceparent` and `tracestate`. The global propagator may add further ones, such as `baggage`. Headers of these names
+    /// that the record has are replaced.
+    ///
+    /// The span is a child of the [current context](Context::current); where that has no span, of the one in the record's own headers.
+    /// It ends with the record's outcome, in a transaction when the record is in the buffer. It ends while the client is locked: let the
+    /// tracer export in batches, on a thread of its own.
+    #[must_use]
+    pub fn with_tracer<T>(mut self, tracer: T) -> Self
+    where
+        T: Tracer + Send + Sync + 'static,
+        T::Span: Send + Sync + 'static,
+    {
+        self.tracer.telemetry = Some(Arc::new(BoxedTracer::new(Box::new(tracer))));
+        self
+    }
+}
+
+impl Record {
+    /// The context that its producer has sent in the headers: W3C's, and what the global propagator knows. Empty if there is none.
+    pub fn trace_context(&self) -> Context {
+        Read(self.headers.iter().map(|(name, value)| (&name[..], value.as_deref()))).over(&Context::new())
+    }
+
+    /// Begins the span `kafka.consume` for the work on it, as a child of [its context](Record::trace_context); `group` is the consumer
+    /// group that has read it. The span ends when the last clone of the result is dropped. The record stays as it is.
+    pub fn consume_span<T>(&self, tracer: &T, group: Option<&str>) -> Context
+    where
+        T: Tracer,
+        T::Span: Send + Sync + 'static,
+    {
+        let parent = self.trace_context();
+        let builder = builder("kafka.consume", SpanKind::Consumer, "process", &self.topic);
+        let mut span = tracer.build_with_context(builder, &parent);
+        if span.is_recording() {
+            span.set_attributes(place(self.partition, Some(self.offset)));
+            span.set_attributes(
+                group.map(|group| KeyValue::new("messaging.consumer.group.name", group.to_owned())),
+            );
+        }
+        parent.with_span(span)
+    }
+}
+
+/// The span of a record that is sent; it ends when it is dropped.
+#[derive(Debug)]
+pub(super) struct ProduceSpan {
+    context: Context,
+    written: Written,
+}
+
+impl ProduceSpan {
+    pub(super) fn begin(tracer: &BoxedTracer, topic: &str, record: &ProduceRecord<'_>) -> Self {
+        let mut parent = Context::current();
+        if !parent.span().span_context().is_valid() {
+            // A record that is passed on, to a dead-letter topic say, stays in its trace.
+            parent = Read(record.headers.iter().copied()).over(&parent);
+        }
+        let span =
+            tracer.build_with_context(builder("kafka.produce", SpanKind::Producer, "send", topic), &parent);
+        let context = parent.with_span(span);
+        let mut written = Written::default();
+        get_text_map_propagator(|propagator| propagator.inject_context(&context, &mut written));
+        written.add_w3c(context.span().span_context());
+        Self { context, written }
+    }
+
+    /// Those of the record, with this context instead of any other.
+    pub(super) fn headers<'a>(&'a self, record: &ProduceRecord<'a>) -> Headers<'a> {
+        let written = self.written.0.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
+        let is_kept = |name: &[u8]| written.clone().all(|(ours, _)| ours != name);
+        let kept = record.headers.iter().copied().filter(|(name, _)| is_kept(name));
+        let added = written.clone().filter(|(_, value)| !value.is_empty());
+        kept.chain(added.map(|(name, value)| (name, Some(value)))).collect()
+    }
+
+    pub(super) fn store(&self, partition: PartitionIndex, offset: Option<Offset>) {
+        let span = self.context.span();
+        if span.is_recording() {
+            span.set_attributes(place(partition, offset));
+        }
+    }
+
+    pub(super) fn fail(&self, kind: &'static str, words: &str) {
+        let span = self.context.span();
+        span.set_attribute(KeyValue::new("error.type", kind));
+        span.set_status(Status::error(words.to_owned()));
+    }
+}
+
+/// With what samplers may decide by.
+fn builder(name: &'static str, kind: SpanKind, operation: &'static str, topic: &str) -> SpanBuilder {
+    let topic = Arc::<str>::from(topic);
+    SpanBuilder::from_name(name).with_kind(kind).with_attributes([
+        KeyValue::new("messaging.system", "kafka"),
+        KeyValue::new("messaging.operation.name", operation),
+        KeyValue::new("messaging.operation.type", operation),
+        KeyValue::new("messaging.destination.name", Arc::clone(&topic)),
+        KeyValue::new("messaging.destination", topic),
+        KeyValue::new("messaging.destination_kind", "topic"),
+    ])
+}
+
+fn place(partition: PartitionIndex, offset: Option<Offset>) -> impl Iterator<Item = KeyValue> {
+    let partition = [
+        KeyValue::new("messaging.destination.partition.id", partition.to_string()),
+        KeyValue::new("messaging.kafka.partition", i64::from(partition.get())),
+    ];
+    partition.into_iter().chain(offset.map(|offset| KeyValue::new("messaging.kafka.offset", offset.get())))
+}
+
+/// Headers for a record. One with an empty value is not sent, and takes the record's own of that name away.
+#[derive(Debug, Default)]
+struct Written(Vec<(String, String)>);
+
+impl Written {
+    fn add_w3c(&mut self, span: &SpanContext) {
+        if span.is_valid() {
+            let parent = TraceParent {
+                trace: u128::from_be_bytes(span.trace_id().to_bytes()),
+                span: u64::from_be_bytes(span.span_id().to_bytes()),
+                flags: span.trace_flags().to_u8(),
+            };
+            self.set(TRACEPARENT, String::from_utf8_lossy(&parent.to_bytes()).into_owned());
+            self.set(TRACESTATE, span.trace_state().header());
+        }
+    }
+}
+
+impl Injector for Written {
+    fn set(&mut self, key: &str, value: String) {
+        self.0.retain(|(name, _)| name != key);
+        self.0.push((key.to_owned(), value));
+    }
+}
+
+/// Headers of a record. Of several with one name the last counts, as with Kafka's clients.
+struct Read<I>(I);
+
+impl<'a, I: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Read<I> {
+    /// `context` with what they say.
+    fn over(&self, context: &Context) -> Context {
+        let text =
+            |(name, value): (_, Option<_>)| Some((str::from_utf8(name).ok()?, str::from_utf8(value?).ok()));
+        let texts = Texts(self.0.clone().filter_map(text).collect());
+        let context = get_text_map_propagator(|propagator| propagator.extract_with_context(context, &texts));
+        let Some(parent) = texts.get(TRACEPARENT).and_then(|value| TraceParent::parse(value.as_bytes()))
+        else {
+            return context;
+        };
+        // W3C: a state that cannot be read is dropped, and the trace goes on.
+        let state = texts.get(TRACESTATE).and_then(|state| state.parse().ok()).unwrap_or_default();
+        let (trace, span) = (TraceId::from(parent.trace), SpanId::from(parent.span));
+        context.with_remote_span_context(SpanContext::new(
+            trace,
+            span,
+            TraceFlags::new(parent.flags),
+            true,
+            state,
+        ))
+    }
+}
+
+/// The same as propagators read them; no value where it is no text.
+struct Texts<'a>(Vec<(&'a str, Option<&'a str>)>);
+
+impl Extractor for Texts<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.iter().rev().find(|(name, _)| *name == key)?.1
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        self.0.iter().map(|(name, _)| *name).collect()
+    }
+}

@@ -1,0 +1,62 @@
+//! Where spans go, by the flags and settings of a broker.
+
+use std::path::Path;
+
+use clap::Args;
+
+use super::checked;
+use crate::cli::config::Values;
+use crate::cli::config::keys::traces::{CA, HEADERS_FILE, RATE, URL, parse_rate};
+use crate::cli::failure::Failure;
+use crate::serve::{Setup, TraceSettings};
+
+#[derive(Debug, Args)]
+pub(super) struct TraceArguments {
+    /// Send spans of sampled records to this collector, by OTLP over HTTP, as in `http://127.0.0.1:4318` [default: off].
+    // Checked with the settings: here a wrong one would be printed, with the login that may be in it.
+    #[arg(long, value_name = "URL|off")]
+    traces: Option<String>,
+    /// Headers for the collector, such as a login: a line for each, as in Name: value.
+    #[arg(long, value_name = "FILE", value_parser = checked(HEADERS_FILE.name))]
+    traces_headers_file: Option<String>,
+    /// Authorities of the collector's certificate [default: those that the host trusts].
+    #[arg(long, value_name = "FILE", value_parser = checked(CA.name))]
+    traces_ca: Option<String>,
+    /// Spans that each shard makes in a second at most [default: 1000].
+    #[arg(long, value_name = "N", value_parser = checked(RATE.name))]
+    traces_rate: Option<String>,
+}
+
+impl TraceArguments {
+    /// What may have been given, by name of the setting.
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
+        [
+            (URL.name, &self.traces),
+            (HEADERS_FILE.name, &self.traces_headers_file),
+            (CA.name, &self.traces_ca),
+            (RATE.name, &self.traces_rate),
+        ]
+    }
+}
+
+/// The collector, if there is one. Reads the files that are named for it.
+pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
+    let Some(url) = values.text(URL.name).filter(|&url| url != "off") else { return Ok(None) };
+    let wrong = |name| move |problem| Failure::usage(format!("{}: {problem}", values.spoken(name)));
+    let settings = TraceSettings::new(url, values.text(CA.name).map(Path::new)).map_err(wrong(URL.name))?;
+    let settings = settings.with_rate(values.get(RATE.name, parse_rate)?).map_err(wrong(RATE.name))?;
+    Ok(Some(match values.text(HEADERS_FILE.name) {
+        Some(file) => settings.with_headers_file(Path::new(file)).map_err(wrong(HEADERS_FILE.name))?,
+        None => settings,
+    }))
+}
+
+/// The same broker, which exports spans if that is set.
+pub(super) fn export(setup: Setup, values: &Values) -> Result<Setup, Failure> {
+    let Some(settings) = of(values)? else { return Ok(setup) };
+    if settings.shows_headers() {
+        let (spoken, collector) = (values.spoken(HEADERS_FILE.name), settings.origin());
+        tracing::warn!("{spoken}: whoever is on the way to {collector} can read these headers; use https");
+    }
+    Ok(setup.with_traces(settings))
+}

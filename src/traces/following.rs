@@ -1,0 +1,264 @@
+//! Follows sampled records on the shard that owns their partition: until their batch is settled, and then for fetches.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, Ticket};
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchHeader, Batches};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
+use ringmain_wire::trace_context::TraceParent;
+
+use super::allowance::Allowance;
+use super::sieve::Sampled;
+use super::span::{Production, Work};
+use super::{Outlet, Sieve, Span};
+
+/// Batches that are followed at a time. While there are so many, others are not searched.
+pub(super) const BATCHES_MAX: usize = 256;
+/// Records of one batch that get a span.
+pub(super) const SAMPLED_MAX: usize = 1024;
+/// Records that are remembered for fetches; the oldest make room.
+pub(super) const REMEMBERED_MAX: usize = 16_384;
+/// Whoever reads a record later reads history, and its trace is over.
+pub(super) const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+/// Spans of fetches for one record: a reader that goes round in circles adds no more to a trace.
+pub(super) const FETCHES_MAX: u8 = 16;
+/// The span of a record's first fetch is set aside with that of its batch: at the limit there are fewer traces, but whole ones.
+const SPANS_OF_RECORD: usize = 2;
+
+/// Sampled records of one shard. Owned by it; view: core.
+#[derive(Debug)]
+pub(crate) struct Traces {
+    /// Since when the batches that are dealt with now have been on this node.
+    pub(crate) received: Mono,
+    allowance: Allowance,
+    waiting: BTreeMap<Ticket, Followed>,
+    remembered: BTreeMap<(PartitionId, Offset), Remembered>,
+    /// Their keys, the oldest first.
+    order: VecDeque<(PartitionId, Offset)>,
+    out: Out,
+    /// Batches that were not searched.
+    skipped: u64,
+}
+
+/// What is known of a batch when the store has been offered it.
+#[derive(Debug)]
+pub(crate) struct Begun<'a> {
+    pub(crate) ticket: Ticket,
+    pub(crate) topic: &'a str,
+    pub(crate) partition: PartitionId,
+    pub(crate) header: BatchHeader,
+    /// Where it was appended, and in which epoch, if it was.
+    pub(crate) appended: Option<(Offset, LeaderEpoch)>,
+    pub(crate) is_forwarded: bool,
+}
+
+/// How far the records of a partition have come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    /// Those below are on this node's disk.
+    pub(crate) written: Offset,
+    /// Those below are on a majority of the copies; none where there is only one.
+    pub(crate) replicated: Option<Offset>,
+}
+
+/// A batch that is not settled.
+#[derive(Debug)]
+struct Followed {
+    topic: Arc<str>,
+    partition: PartitionId,
+    /// Where it was appended.
+    base_offset: Option<Offset>,
+    received: Mono,
+    production: Production,
+    records: Vec<Sampled>,
+}
+
+/// A record that may be fetched.
+#[derive(Debug)]
+struct Remembered {
+    parent: TraceParent,
+    topic: Arc<str>,
+    /// Under a later leader another record may have its offset.
+    epoch: LeaderEpoch,
+    /// When it was acknowledged; until then, when it was appended.
+    since: Mono,
+    fetches: u8,
+}
+
+/// The way out of the shard.
+#[derive(Debug)]
+struct Out {
+    shard: ShardId,
+    outlet: Outlet,
+    dropped: u64,
+}
+
+impl Out {
+    fn send(&mut self, span: Span) {
+        self.dropped += u64::from(self.outlet.queue.try_send(span).is_err());
+    }
+}
+
+impl Traces {
+    pub(crate) fn new(shard: ShardId, outlet: Outlet) -> Self {
+        Self {
+            received: Mono::default(),
+            allowance: Allowance::per_second(outlet.spans_per_second),
+            waiting: BTreeMap::new(),
+            remembered: BTreeMap::new(),
+            order: VecDeque::new(),
+            out: Out { shard, outlet, dropped: 0 },
+            skipped: 0,
+        }
+    }
+
+    /// Lets `sieve` keep as many records of the next batch as there may be spans. Above the limit no header is looked at.
+    pub(crate) fn open(&mut self, now: Mono, sieve: &mut Sieve) {
+        let has_room = self.waiting.len() < BATCHES_MAX;
+        sieve.room = if has_room { (self.allowance.left(now) / SPANS_OF_RECORD).min(SAMPLED_MAX) } else { 0 };
+        self.skipped += u64::from(sieve.room == 0);
+    }
+
+    /// Closes it. Whether it has kept a record: then [`handle_begun`](Self::handle_begun) is to follow.
+    pub(crate) fn close(&mut self, sieve: &mut Sieve) -> bool {
+        sieve.room = 0;
+        self.out.dropped += core::mem::take(&mut sieve.missed);
+        !sieve.kept.is_empty()
+    }
+
+    /// Follows the records that `sieve` has kept, until their batch [is settled](Self::handle_settled).
+    pub(crate) fn handle_begun(&mut self, now: Mono, sieve: &mut Sieve, begun: &Begun<'_>) {
+        let &Begun { ticket, partition, header, appended, is_forwarded, .. } = begun;
+        let (topic, records) = (Arc::<str>::from(begun.topic), core::mem::take(&mut sieve.kept));
+        self.allowance.spend(records.len() * SPANS_OF_RECORD);
+        if let Some((base_offset, epoch)) = appended {
+            // Not only when it is settled: a fetch in the same turn may come first.
+            for &Sampled { place, parent } in &records {
+                let record = Remembered { parent, topic: Arc::clone(&topic), epoch, since: now, fetches: 0 };
+                self.remember((partition, base_offset.plus(place)), record);
+            }
+        }
+        let production = Production {
+            is_forwarded,
+            is_duplicate: false,
+            is_transactional: header.is_transactional(),
+            records: header.records,
+            bytes: header.length,
+            appended: appended.map(|_| now),
+            written: None,
+            replicated: None,
+            failure: None,
+        };
+        let (base_offset, received) = (appended.map(|(offset, _)| offset), self.received.min(now));
+        self.waiting
+            .insert(ticket, Followed { topic, partition, base_offset, received, production, records });
+    }
+
+    fn remember(&mut self, key: (PartitionId, Offset), record: Remembered) {
+        if self.order.len() == REMEMBERED_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.remembered.remove(&oldest);
+        }
+        if self.remembered.insert(key, record).is_none() {
+            self.order.push_back(key);
+        }
+    }
+
+    /// Notes which batches have been written or replicated by now.
+    pub(crate) fn handle_progress(&mut self, now: Mono, progress: impl Fn(PartitionId) -> Option<Progress>) {
+        for Followed { partition, base_offset, production, .. } in self.waiting.values_mut() {
+            let Some((base_offset, progress)) = base_offset.zip(progress(*partition)) else { continue };
+            if progress.written > base_offset {
+                production.written.get_or_insert(now);
+            }
+            if progress.replicated > Some(base_offset) {
+                production.replicated.get_or_insert(now);
+            }
+        }
+    }
+
+    /// It is known what became of a batch: the spans of its records end.
+    pub(crate) fn handle_settled(&mut self, now: Mono, ticket: Ticket, result: Result<Appended, Reason>) {
+        let Some(followed) = self.waiting.remove(&ticket) else { return };
+        let Followed { topic, partition, base_offset, received, production, records } = followed;
+        let is_duplicate = result.is_ok_and(|appended| appended.duplicate);
+        let work = Work::Produce(Production { is_duplicate, failure: result.err(), ..production });
+        // Of an old duplicate nobody knows where it is.
+        let stored_at = result.ok().map(|appended| appended.base_offset).filter(|&base| base >= Offset::ZERO);
+        for Sampled { place, parent } in records {
+            if let Some(record) =
+                base_offset.and_then(|base| self.remembered.get_mut(&(partition, base.plus(place))))
+            {
+                record.since = now;
+            }
+            self.out.send(Span {
+                parent,
+                topic: Arc::clone(&topic),
+                partition: partition.index,
+                offset: stored_at.map(|base| base.plus(place)),
+                shard: self.out.shard,
+                start: received,
+                end: now,
+                work,
+            });
+        }
+    }
+
+    /// A fetch from offset `from` on is given these batches.
+    pub(crate) fn handle_fetched(
+        &mut self,
+        now: Mono,
+        partition: PartitionId,
+        from: Offset,
+        given: &[Bytes],
+    ) {
+        let known = self.remembered.range_mut((partition, from)..=(partition, Offset(i64::MAX)));
+        let mut known = known.map(|(&(_, offset), record)| (offset, record)).peekable();
+        for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
+            while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
+                let is_given = offset >= header.base_offset && record.epoch == header.leader_epoch;
+                if !is_given || record.fetches == FETCHES_MAX || now.since(record.since) > REMEMBERED_FOR {
+                    continue;
+                }
+                record.fetches += 1;
+                if record.fetches > 1 {
+                    if self.allowance.left(now) == 0 {
+                        self.out.dropped += 1;
+                        continue;
+                    }
+                    self.allowance.spend(1);
+                }
+                self.out.send(Span {
+                    parent: record.parent,
+                    topic: Arc::clone(&record.topic),
+                    partition: partition.index,
+                    offset: Some(offset),
+                    shard: self.out.shard,
+                    start: record.since.min(now),
+                    end: now,
+                    work: Work::Fetch,
+                });
+            }
+            if known.peek().is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Its numbers by name. The first shard adds those of the thread that exports.
+    pub(crate) fn counters(&self) -> [(&'static str, u64); 3] {
+        let (exported, failed) =
+            if self.out.shard == ShardId(0) { self.out.outlet.counts.get() } else { (0, 0) };
+        [
+            ("trace_spans_exported_total", exported),
+            ("trace_spans_dropped_total", self.out.dropped + failed),
+            ("trace_batches_skipped_total", self.skipped),
+        ]
+    }
+}

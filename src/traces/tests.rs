@@ -1,0 +1,211 @@
+//! A shard's spans, as a collector reads them.
+
+use std::sync::mpsc::{Receiver, sync_channel};
+
+use bytes::Bytes;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, Ticket};
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordCheck, stamp};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::trace_context::TraceParent;
+use serde_json::{Value, json};
+
+use super::following::{BATCHES_MAX, FETCHES_MAX, REMEMBERED_FOR, REMEMBERED_MAX, SAMPLED_MAX};
+use super::*;
+
+const PARTITION: PartitionId = PartitionId::METADATA;
+const EPOCH: LeaderEpoch = LeaderEpoch(3);
+const SECOND: u64 = 1_000_000_000;
+
+struct Shard {
+    traces: Traces,
+    sieve: Sieve,
+    queue: Receiver<Span>,
+}
+
+/// Records with these flags; each is of the trace that has its place and 1 for a number.
+fn batch(base_offset: i64, epoch: LeaderEpoch, flags: &[u8]) -> Bytes {
+    let mut builder = BatchBuilder::new(Codec::Lz4);
+    for (trace, &flags) in (1..).zip(flags) {
+        let (earlier, parent) =
+            (TraceParent { trace: 99, span: 9, flags: 1 }, TraceParent { trace, span: 7, flags });
+        let (earlier, parent) = (earlier.to_bytes(), parent.to_bytes());
+        let headers: [(&[u8], Option<&[u8]>); 3] =
+            [(b"traceparent", Some(&earlier)), (b"traceparent", Some(&parent)), (b"other", None)];
+        builder.append(TimestampMs(0), Some(b"secret key"), Some(b"secret value"), &headers);
+    }
+    let mut batch = builder.finish().unwrap().to_vec();
+    stamp(&mut batch, Offset(base_offset), epoch);
+    batch.into()
+}
+
+fn stored(base_offset: i64, duplicate: bool) -> Result<Appended, Reason> {
+    Ok(Appended { base_offset: Offset(base_offset), log_start: Offset::ZERO, duplicate })
+}
+
+impl Shard {
+    fn new(spans_per_second: u32, room: usize) -> Self {
+        let (queue, taken) = sync_channel(room);
+        let outlet = Outlet { queue, counts: Arc::default(), spans_per_second };
+        Self { traces: Traces::new(ShardId(0), outlet), sieve: Sieve::default(), queue: taken }
+    }
+
+    fn produce(&mut self, now: u64, ticket: u64, batch: &[u8], is_appended: bool) {
+        self.traces.open(Mono(now), &mut self.sieve);
+        let look = |facts: ringmain_wire::batch::RecordFacts, headers: &ringmain_wire::batch::Headers<'_>| {
+            self.sieve.look(facts.place, headers);
+        };
+        RecordCheck::default().check_with_headers(batch, 1 << 20, look).unwrap();
+        if self.traces.close(&mut self.sieve) {
+            let header = BatchHeader::parse(batch).unwrap();
+            let appended = is_appended.then_some((header.base_offset, EPOCH));
+            let ticket = Ticket(ticket);
+            let begun = Begun {
+                ticket,
+                topic: "orders",
+                partition: PARTITION,
+                header,
+                appended,
+                is_forwarded: false,
+            };
+            self.traces.handle_begun(Mono(now), &mut self.sieve, &begun);
+        }
+    }
+
+    fn fetch(&mut self, now: u64, from: i64, batches: &[Bytes]) -> usize {
+        self.traces.handle_fetched(Mono(now), PARTITION, Offset(from), batches);
+        self.queue.try_iter().count()
+    }
+
+    fn spans(&self) -> Vec<Value> {
+        let spans: Vec<Span> = self.queue.try_iter().collect();
+        let body = otlp::Encoder::new("c", NodeId(1), 5).encode(&spans, 1_000);
+        assert!(!String::from_utf8_lossy(&body).contains("secret"));
+        let body: Value = serde_json::from_slice(&body).unwrap();
+        body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone()
+    }
+
+    fn dropped_and_skipped(&self) -> (u64, u64) {
+        let [_, (_, dropped), (_, skipped)] = self.traces.counters();
+        (dropped, skipped)
+    }
+}
+
+fn events(span: &Value) -> Value {
+    span["events"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|event| json!([event["name"], event["timeUnixNano"]]))
+        .collect()
+}
+
+fn attribute<'a>(span: &'a Value, key: &str) -> Option<&'a Value> {
+    span["attributes"].as_array().unwrap().iter().find(|one| one["key"] == key).map(|one| &one["value"])
+}
+
+#[test]
+fn a_sampled_record_tells_where_its_time_went() {
+    let mut shard = Shard::new(100, 100);
+    let batch = batch(40, EPOCH, &[0, 1, 2]);
+    shard.traces.received = Mono(10);
+    shard.produce(20, 1, &batch, true);
+    for (now, written, replicated) in [(25, 40, 40), (30, 43, 40), (50, 43, 43)] {
+        let progress = Progress { written: Offset(written), replicated: Some(Offset(replicated)) };
+        shard.traces.handle_progress(Mono(now), |_| Some(progress));
+    }
+    shard.traces.handle_settled(Mono(55), Ticket(1), stored(40, false));
+    shard.traces.handle_fetched(Mono(90), PARTITION, Offset(40), &[batch]);
+    let [store, deliver] = &shard.spans()[..] else { panic!("one record is sampled") };
+    let times = json!([
+        ["received", "1010"],
+        ["appended", "1020"],
+        ["written", "1030"],
+        ["replicated", "1050"],
+        ["acknowledged", "1055"]
+    ]);
+    assert_eq!(events(store), times);
+    assert_eq!(
+        (&deliver["startTimeUnixNano"], events(deliver)),
+        (&json!("1055"), json!([["fetched", "1090"]]))
+    );
+    for span in [store, deliver] {
+        assert_eq!(
+            (&span["traceId"], &span["parentSpanId"]),
+            (&json!(format!("{:032}", 2)), &json!("0000000000000007"))
+        );
+        assert_eq!(attribute(span, "messaging.kafka.offset"), Some(&json!({ "intValue": "41" })));
+    }
+    assert_ne!(store["spanId"], deliver["spanId"]);
+}
+
+#[test]
+fn a_duplicate_and_a_refusal_say_so_and_are_never_fetched() {
+    let mut shard = Shard::new(100, 100);
+    let batch = batch(0, EPOCH, &[1]);
+    for result in [stored(8, true), stored(-1, true), Err(Reason::DiskFull)] {
+        shard.produce(5, 1, &batch, false);
+        shard.traces.handle_settled(Mono(5), Ticket(1), result);
+    }
+    let [known, old, refused] = &shard.spans()[..] else { panic!("a span for each attempt") };
+    assert_eq!(attribute(known, "ringmain.duplicate"), Some(&json!({ "boolValue": true })));
+    assert_eq!(attribute(known, "messaging.kafka.offset"), Some(&json!({ "intValue": "8" })));
+    assert_eq!(attribute(old, "messaging.kafka.offset"), None);
+    assert_eq!((&refused["status"]["code"], events(refused)), (&json!(2), json!([["received", "1000"]])));
+    assert_eq!(shard.fetch(6, 0, &[batch]), 0);
+}
+
+#[test]
+fn only_fetches_that_are_given_the_very_record_count() {
+    let mut shard = Shard::new(100, 100);
+    let (before, ours, behind) = (batch(0, EPOCH, &[0]), batch(1, EPOCH, &[1, 0]), batch(3, EPOCH, &[0]));
+    shard.produce(0, 1, &ours, true);
+    assert_eq!(shard.fetch(1, 0, &[before, behind]), 0, "left out, as an aborted transaction is");
+    assert_eq!(shard.fetch(1, 1, &[batch(1, LeaderEpoch(4), &[0])]), 0, "a later leader has another there");
+    let ours = [ours];
+    assert_eq!(shard.fetch(1, 2, &ours), 0, "its reader passes over it");
+    assert_eq!(shard.fetch((Mono(1) + REMEMBERED_FOR).0, 1, &ours), 0);
+    assert_eq!((0..40).map(|_| shard.fetch(2, 1, &ours)).sum::<usize>(), usize::from(FETCHES_MAX));
+}
+
+#[test]
+fn above_the_limit_traces_are_fewer_and_whole() {
+    let mut shard = Shard::new(10, 100);
+    let flood = batch(0, EPOCH, &[1; 50]);
+    for (ticket, now) in [(1, 0), (2, 1), (3, SECOND / 5)] {
+        shard.produce(now, ticket, &batch(ticket as i64 * 50, EPOCH, &[1; 50]), true);
+        shard.traces.handle_settled(Mono(now), Ticket(ticket), stored(0, false));
+    }
+    assert_eq!((shard.spans().len(), shard.dropped_and_skipped()), (5 + 1, (45 + 49, 1)));
+    let first = [batch(50, EPOCH, &[1; 50])];
+    assert_eq!((shard.fetch(SECOND / 5, 50, &first), shard.fetch(SECOND / 5, 50, &first)), (5, 0));
+    shard.produce(100 * SECOND, 4, &flood, false);
+    shard.traces.handle_settled(Mono(100 * SECOND), Ticket(4), stored(0, true));
+    assert_eq!(shard.spans().len(), 5, "no more than a second is saved up");
+}
+
+#[test]
+fn what_is_held_has_a_limit() {
+    let mut shard = Shard::new(1_000_000, 3);
+    let one = batch(0, EPOCH, &[1]);
+    (0..=BATCHES_MAX as u64).for_each(|ticket| shard.produce(0, ticket, &one, false));
+    (0..=BATCHES_MAX as u64)
+        .for_each(|ticket| shard.traces.handle_settled(Mono(1), Ticket(ticket), stored(0, true)));
+    assert_eq!((shard.spans().len(), shard.dropped_and_skipped()), (3, (BATCHES_MAX as u64 - 3, 1)));
+    let full = |number: usize| batch((number * SAMPLED_MAX) as i64, EPOCH, &[1; SAMPLED_MAX]);
+    (0..=REMEMBERED_MAX / SAMPLED_MAX)
+        .for_each(|number| shard.produce(2, number as u64, &full(number), true));
+    assert_eq!((shard.fetch(3, 0, &[full(0)]), shard.fetch(3, 0, &[full(1)])), (0, 3));
+}
+
+#[test]
+fn a_collector_may_reject_some_spans() {
+    let answers = [
+        r#"{"partialSuccess":{"rejectedSpans":"3"}}"#,
+        r#"{"partialSuccess":{"rejectedSpans":4}}"#,
+        "{}",
+        "",
+    ];
+    assert_eq!(answers.map(|answer| otlp::rejected(answer.as_bytes())), [3, 4, 0, 0]);
+}

@@ -1,0 +1,92 @@
+//! A collector that answers as it is told, and keeps what it is sent.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::Value;
+
+/// Nothing takes longer unless it is broken.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Collector {
+    pub(super) address: SocketAddr,
+    requests: Receiver<Request>,
+}
+
+/// A request; its connection is silent until it is answered.
+pub(super) struct Request {
+    /// In small letters.
+    pub(super) head: String,
+    pub(super) spans: Vec<Value>,
+    answer: Sender<String>,
+}
+
+impl Request {
+    pub(super) fn answer(self, status: u16, body: &str) -> Vec<Value> {
+        self.answer
+            .send(format!("HTTP/1.1 {status} So\r\ncontent-length: {}\r\n\r\n{body}", body.len()))
+            .unwrap();
+        self.spans
+    }
+}
+
+impl Collector {
+    pub(super) fn start(tls: Option<Arc<ServerConfig>>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, (sender, requests)) = (listener.local_addr().unwrap(), channel());
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let (sender, tls) = (sender.clone(), tls.clone());
+                std::thread::spawn(move || match tls {
+                    Some(tls) => {
+                        serve(StreamOwned::new(ServerConnection::new(tls).unwrap(), stream), &sender)
+                    }
+                    None => serve(stream, &sender),
+                });
+            }
+        });
+        Self { address, requests }
+    }
+
+    pub(super) fn next(&self) -> Request {
+        self.requests.recv_timeout(TIMEOUT).expect("a request")
+    }
+
+    /// Takes requests until there are so many spans.
+    pub(super) fn take(&self, count: usize) -> Vec<Value> {
+        let mut spans = Vec::new();
+        while spans.len() < count {
+            spans.extend(self.next().answer(200, "{}"));
+        }
+        assert_eq!(spans.len(), count, "{spans:?}");
+        spans
+    }
+}
+
+fn serve(stream: impl Read + Write, requests: &Sender<Request>) -> io::Result<()> {
+    let mut stream = BufReader::new(stream);
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            if stream.read_line(&mut head)? == 0 {
+                return Ok(());
+            }
+        }
+        let head = head.to_lowercase();
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+        let mut body = vec![0; length.parse().unwrap()];
+        stream.read_exact(&mut body)?;
+        let body: Value = serde_json::from_slice(&body).unwrap();
+        let spans = body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone();
+        let (answer, answered) = channel();
+        drop(requests.send(Request { head, spans, answer }));
+        // One that is dropped ends its connection.
+        let Ok(answer) = answered.recv() else { return Ok(()) };
+        stream.get_mut().write_all(answer.as_bytes())?;
+        stream.get_mut().flush()?;
+    }
+}
