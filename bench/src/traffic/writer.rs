@@ -106,3 +106,30 @@ fn filler(random: &mut ChaCha8Rng, length: usize) -> Vec<u8> {
     }
     bytes
 }
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
+
+    use super::*;
+
+    /// Of 10,000 records, how many have a context and how many are sampled.
+    fn contexts(sampled_percent: Option<f64>) -> (usize, usize) {
+        let mut writer = Writer::new(&Scenario { sampled_percent, ..Scenario::default() }, 1);
+        let draft = Draft { due: 0, key: None, value_bytes: 8 };
+        (0..10_000).for_each(|_| writer.write(&draft));
+        let mut batch = BatchBuilder::new(Codec::None);
+        writer.records().append_to(&mut batch);
+        let batch = batch.finish().unwrap();
+        let reader = RecordReader::new(&batch, 0).unwrap();
+        let headers = reader.records().flat_map(|record| record.unwrap().headers);
+        let parents: Vec<_> = headers.map(|(_, value)| TraceParent::parse(value.unwrap()).unwrap()).collect();
+        (parents.len(), parents.iter().filter(|parent| parent.flags == 1).count())
+    }
+
+    #[test]
+    fn all_records_have_a_context_and_a_share_of_them_is_sampled() {
+        assert_eq!([None, Some(0.0), Some(100.0)].map(contexts), [(0, 0), (10_000, 0), (10_000, 10_000)]);
+        assert!(matches!(contexts(Some(1.0)), (10_000, 70..=130)));
+    }
+}

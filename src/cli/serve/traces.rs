@@ -13,8 +13,7 @@ use crate::serve::{Setup, TraceSettings};
 #[derive(Debug, Args)]
 pub(super) struct TraceArguments {
     /// Send spans of sampled records to this collector, by OTLP over HTTP, as in `http://127.0.0.1:4318` [default: off].
-    // Checked with the settings: here a wrong one would be printed, with the login that may be in it.
-    #[arg(long, value_name = "URL|off")]
+    #[arg(long, value_name = "URL|off", value_parser = checked(URL.name))]
     traces: Option<String>,
     /// Headers for the collector, such as a login: a line for each, as in Name: value.
     #[arg(long, value_name = "FILE", value_parser = checked(HEADERS_FILE.name))]

@@ -9,7 +9,8 @@ pub(in crate::cli) const URL: Key = Key {
     unit: "URL or off",
     default: "off",
     what: "the collector that takes spans of sampled records, by OTLP over HTTP",
-    check: |text| if text == "off" { Ok(()) } else { TraceSettings::split(text).map(drop) },
+    // `serve` and `config lint` check it. Here a wrong one would be printed, with the login that may be in it.
+    check: |_| Ok(()),
 };
 
 pub(in crate::cli) const HEADERS_FILE: Key = Key {
