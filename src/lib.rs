@@ -23,5 +23,6 @@ mod gateway;
 mod hot;
 mod native;
 mod plural;
+mod traces;
 pub mod transactions;
 mod wrong_port;

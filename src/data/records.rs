@@ -10,6 +10,7 @@ use ringmain_wire::ids::TimestampMs;
 use super::timestamps::{TimeLimits, WrongTime};
 use super::{PartError, RefusedRecord};
 use crate::hot::keys::Sample;
+use crate::traces::Sieve;
 
 /// More are counted and not named: what is told of a batch takes no more memory than a small one.
 const REFUSED_NAMED_MAX: usize = 1_000;
@@ -37,6 +38,8 @@ pub(crate) struct RecordJudge {
     sample: Sample,
     /// When the last batch came, and what those that came then have left of [`SPARE_BYTES`].
     spare: Option<(Mono, usize)>,
+    /// Keeps the records whose traces are recorded.
+    pub(super) sieve: Sieve,
 }
 
 /// What is wrong with a record that can be read.
@@ -84,6 +87,7 @@ impl RecordJudge {
         self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
         let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
             self.sample.offer(record.place, whole.key);
+            self.sieve.look(record.place, &whole.headers);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.place, fault);
             }

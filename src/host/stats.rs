@@ -315,6 +315,7 @@ impl ShardHost {
             .chain(self.heat_counters())
             .chain(self.connection_counters())
             .chain(self.room_counter())
+            .chain(self.trace_counters())
             .chain(self.encryption_counters())
             .chain(self.login_counters())
             .chain(self.kafka.disk.counters(self.identity.shard))

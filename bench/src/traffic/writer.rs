@@ -4,6 +4,7 @@ use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::partitioner::partition_for_key;
+use ringmain_wire::trace_context::TraceParent;
 
 use super::Draft;
 use crate::scenario::{KeyChooser, KeyRoom, Keys, LengthChooser, Scenario};
@@ -26,6 +27,7 @@ pub(super) struct Writer {
     stream: u32,
     next_sequence: u64,
     time: TimestampMs,
+    sampled_percent: Option<f64>,
 }
 
 impl Writer {
@@ -43,6 +45,7 @@ impl Writer {
             stream: 0,
             next_sequence: 0,
             time: TimestampMs(0),
+            sampled_percent: scenario.sampled_percent,
         }
     }
 
@@ -86,6 +89,12 @@ impl Writer {
         let mut room = KeyRoom::default();
         let key = draft.key.map(|key| self.kind_of_keys.spell(key, &mut room));
         self.records.push(self.time, key, head, body);
+        if let Some(percent) = self.sampled_percent {
+            let span = self.random.next_u64().max(1);
+            let is_sampled = f64::from(span as u32) < percent / 100.0 * 2_f64.powi(32);
+            let trace = u128::from(self.run) << 64 | u128::from(span);
+            self.records.push_parent(TraceParent { trace, span, flags: is_sampled.into() }.to_bytes());
+        }
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -101,4 +110,31 @@ fn filler(random: &mut ChaCha8Rng, length: usize) -> Vec<u8> {
         *byte = b'a' + (*byte & 15);
     }
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
+
+    use super::*;
+
+    /// Of 10,000 records, how many have a context and how many are sampled.
+    fn contexts(sampled_percent: Option<f64>) -> (usize, usize) {
+        let mut writer = Writer::new(&Scenario { sampled_percent, ..Scenario::default() }, 1);
+        let draft = Draft { due: 0, key: None, value_bytes: 8 };
+        (0..10_000).for_each(|_| writer.write(&draft));
+        let mut batch = BatchBuilder::new(Codec::None);
+        writer.records().append_to(&mut batch);
+        let batch = batch.finish().unwrap();
+        let reader = RecordReader::new(&batch, 0).unwrap();
+        let headers = reader.records().flat_map(|record| record.unwrap().headers);
+        let parents: Vec<_> = headers.map(|(_, value)| TraceParent::parse(value.unwrap()).unwrap()).collect();
+        (parents.len(), parents.iter().filter(|parent| parent.flags == 1).count())
+    }
+
+    #[test]
+    fn all_records_have_a_context_and_a_share_of_them_is_sampled() {
+        assert_eq!([None, Some(0.0), Some(100.0)].map(contexts), [(0, 0), (10_000, 0), (10_000, 10_000)]);
+        assert!(matches!(contexts(Some(1.0)), (10_000, 70..=130)));
+    }
 }

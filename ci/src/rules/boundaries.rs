@@ -25,6 +25,7 @@ const LOGIC: &[&str] = &[
     "src/kafka",
     "src/groups",
     "src/transactions",
+    "src/traces",
     "src/peer",
     "src/cluster",
 ];

@@ -15,6 +15,7 @@ mod openapi;
 mod partners;
 mod peers;
 mod tls;
+mod traces;
 mod transactions;
 mod web;
 
