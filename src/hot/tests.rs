@@ -59,8 +59,8 @@ impl Shard {
             };
             let allowed: Vec<u32> = (0..).zip(offered).map(allowed).collect();
             let room = CAPACITY - self.other_work;
- self.watch.handle_work(LOOKED_EVERY / CAPACITY * self.other_work);
- let all = allowed.iter().sum::<u32>().max(room);
+            self.watch.handle_work(LOOKED_EVERY / CAPACITY * self.other_work);
+            let all = allowed.iter().sum::<u32>().max(room);
             let done: Vec<u32> = allowed.iter().map(|batches| (batches * room).div_ceil(all)).collect();
             for (index, &batches) in (0..).zip(&done) {
                 for _ in 0..batches {
@@ -128,7 +128,10 @@ fn a_spike_takes_nothing_from_what_a_partition_usually_gets_even_on_a_shard_that
         shard.run(80, &[usual, 2]);
         assert_eq!(shard.watch.pace(), None);
         let in_rush = shard.run(40, &[1_000, 2]);
-        assert!(shard.watch.pace().is_some() && in_rush > usual * 6 / 5, "{other_work}: {in_rush} of {usual}");
+        assert!(
+            shard.watch.pace().is_some() && in_rush > usual * 6 / 5,
+            "{other_work}: {in_rush} of {usual}"
+        );
         assert_eq!((shard.run(20, &[usual, 2]), shard.hot()), (usual, vec![]), "{other_work}");
     }
 }

@@ -184,7 +184,8 @@ impl Watch {
         self.control = match self.control {
             _ if !self.pushes_back || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
-            None => is_overloaded.then(|| Control::new(self.capacity, self.hot().map(Load::usual).sum(), self.shards)),
+            None => is_overloaded
+                .then(|| Control::new(self.capacity, self.hot().map(Load::usual).sum(), self.shards)),
         };
     }
 

@@ -88,7 +88,9 @@ impl ShardHost {
                     Err(if error.reason.may_pass() { Code::NotLeader } else { Code::UnknownPartition }.into())
                 }
             };
-        if question.is_ok() { self.push_back(now, from.connection, partition, frame.payload.len()); }
+        if question.is_ok() {
+            self.push_back(now, from.connection, partition, frame.payload.len());
+        }
         self.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
         self.ask_transactions(from, Form::of(frame).into(), vec![question], None)
     }

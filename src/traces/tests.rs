@@ -56,7 +56,7 @@ impl Shard {
         let look = |facts: ringmain_wire::batch::RecordFacts, headers: &ringmain_wire::batch::Headers<'_>| {
             self.sieve.look(facts.place, headers);
         };
-        RecordCheck::default().check_with_headers(batch, 1 << 20, look).unwrap();
+        RecordCheck::default().check_whole(batch, 1 << 20, look).unwrap();
         if self.traces.close(&mut self.sieve) {
             let header = BatchHeader::parse(batch).unwrap();
             let appended = is_appended.then_some((header.base_offset, EPOCH));

@@ -18,7 +18,8 @@ fn every_node_names_partition_and_key_whoever_leads_and_says_who_did_not_answer(
     };
     let named = |told: &HotResponse| {
         let all = told.shards.iter().flat_map(|shard| &shard.partitions);
-        let keys = all.filter_map(|busy| Some((busy.index.get(), busy.keys.as_ref()?.first()?.head.clone()?)));
+        let keys =
+            all.filter_map(|busy| Some((busy.index.get(), busy.keys.as_ref()?.first()?.head.clone()?)));
         keys.collect::<Vec<_>>()
     };
     for place in 0..3 {
