@@ -99,6 +99,8 @@ pub(crate) const STEPS: &[Step] = &[
     check("build", When::Whole, 2400, BUILD),
     // What the workspace's other members ask of shared dependencies must not be needed by who builds the broker alone.
     check("alone", When::Full, 600, &["cargo", "check", "--package", "ringmain"]),
+    // Clippy holds every run to the library of that version; the language and the dependencies only show here.
+    check("oldest-rust", When::Full, 900, &["ci/oldest-rust"]),
     // What others write to the disk could hide a sync that is missing.
     proof("synced", 300, &["synced"]),
     tests("tests", When::Whole, 1800, TESTS).in_company(),

@@ -15,7 +15,8 @@ use crate::security::TlsProblem;
 /// Who has to act on an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The same call may succeed later. The client had already retried for as long as it was allowed to.
+    /// The same call may succeed later. The client had already retried for as long as it was allowed to. A member of a group that has
+    /// [lost partitions](ClientError::is_partition_lost) only has to read on.
     Retriable,
     /// Broker or network cannot go on without an operator.
     Fatal,
@@ -46,7 +47,7 @@ pub enum ClientError {
         /// What was asked for.
         request: &'static str,
     },
-    /// No answer within the allowed time; what was asked for may or may not have been carried out.
+    /// The allowed time is over. [`ClientError::progress`] says whether there was no room, nothing was sent, or no answer came.
     TimedOut {
         /// What was waited for, with the last error on the way if there was one.
         waited_for: String,
@@ -112,6 +113,8 @@ pub enum ClientError {
         /// The failure that has opened it.
         cause: Box<ClientError>,
     },
+    /// The consumer has given out all of its [range](crate::Consumer::assign_range). Nothing has failed.
+    EndOfRange,
 }
 
 impl ClientError {
@@ -131,7 +134,8 @@ impl ClientError {
                 GroupErrorCode::Loading
                 | GroupErrorCode::Unavailable
                 | GroupErrorCode::NotCoordinator
-                | GroupErrorCode::Rebalancing => Fault::Retriable,
+                | GroupErrorCode::Rebalancing
+                | GroupErrorCode::StaleGeneration => Fault::Retriable,
                 _ => Fault::Caller,
             },
             Self::Refused { code, .. } => match code.blame() {
@@ -141,7 +145,7 @@ impl ClientError {
             },
             Self::Frame(_) | Self::Protocol { .. } | Self::Environment { .. } => Fault::Fatal,
             Self::Batch { partition: Some(_), .. } => Fault::Fatal,
-            Self::Batch { partition: None, .. } | Self::Closed => Fault::Caller,
+            Self::Batch { partition: None, .. } | Self::Closed | Self::EndOfRange => Fault::Caller,
         }
     }
 
@@ -165,6 +169,7 @@ impl ClientError {
                 ErrorCode::ShuttingDown
             }
             Self::Tls { .. } => ErrorCode::Unsupported,
+            Self::EndOfRange => ErrorCode::OffsetOutOfRange,
             Self::Environment { .. } => ErrorCode::Internal,
             Self::Frame(error) => error.code(),
             Self::Protocol { .. } => ErrorCode::MalformedRequest,
@@ -181,6 +186,27 @@ impl ClientError {
             {
                 let message = format!("topic {topic:?} is gone, or another one has its name now");
                 Self::Refused { code, message }
+            }
+            other => other,
+        }
+    }
+
+    /// Whether a member of a group could not commit because its partitions have gone to others. That is part of a group's life: they read
+    /// again what was not committed, and the member joins again by itself.
+    pub const fn is_partition_lost(&self) -> bool {
+        matches!(self, Self::Group { code: GroupErrorCode::StaleGeneration, .. })
+    }
+
+    /// Whether the very same request may succeed later. That of a generation which is over never does.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.fault() == Fault::Retriable && !self.is_partition_lost()
+    }
+
+    /// The same as a member of a group is told it: one that the group has forgotten has lost its partitions.
+    pub(crate) fn for_member(self) -> Self {
+        match self {
+            Self::Group { group, code: GroupErrorCode::UnknownMember | GroupErrorCode::UnknownGroup } => {
+                Self::Group { group, code: GroupErrorCode::StaleGeneration }
             }
             other => other,
         }
@@ -244,6 +270,11 @@ impl fmt::Display for ClientError {
                 "group {group:?} has members that share partitions out in other ways than this client, which knows range and \
                  roundrobin; set their partition.assignment.strategy to one of these, or use another group"
             ),
+            Self::Group { group, code: GroupErrorCode::StaleGeneration } => write!(
+                out,
+                "group {group:?} has shared its partitions out anew, and what this member had not committed is read again; \
+                 it joins again by itself when it reads on"
+            ),
             // Only who lists all groups names none, and several nodes may coordinate them.
             Self::Group { group, .. } if group.is_empty() && self.fault() == Fault::Retriable => out.write_str(
                 "groups cannot be listed now, because a node that coordinates some of them does not answer; \
@@ -270,6 +301,7 @@ impl fmt::Display for ClientError {
             }
             Self::Environment { reason } => write!(out, "the client cannot run: {reason}"),
             Self::Closed => out.write_str("the client is closed"),
+            Self::EndOfRange => out.write_str("the consumer has come to the end of its range"),
         }
     }
 }
@@ -285,6 +317,22 @@ impl From<FrameError> for ClientError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lost_partition_is_not_the_callers_fault_and_its_commit_is_not_tried_again() {
+        let group = |code| ClientError::Group { group: "billing".to_owned(), code };
+        for lost in
+            [group(GroupErrorCode::StaleGeneration), group(GroupErrorCode::UnknownMember).for_member()]
+        {
+            assert_eq!(
+                (lost.fault(), lost.is_partition_lost(), lost.may_pass()),
+                (Fault::Retriable, true, false)
+            );
+        }
+        // Of a tool that commits for a group with members.
+        assert_eq!(group(GroupErrorCode::UnknownMember).fault(), Fault::Caller);
+        assert_eq!(group(GroupErrorCode::FencedInstance).for_member().fault(), Fault::Caller);
+    }
 
     #[test]
     fn who_finds_nobody_in_charge_is_sent_to_the_health_of_the_cluster() {

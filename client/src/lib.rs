@@ -51,7 +51,8 @@
 //! ```
 //!
 //! [`Producer::send`] instead of `post` gives the outcome of each record, with its offset. Every future is cancel-safe.
-//! [`ClientError::fault`] says who has to act: retry, operator or caller. [`Client::metrics`] counts what was done.
+//! [`ClientError::fault`] says who has to act: retry, operator or caller; [`ClientError::may_have_happened`] whether a retry could do
+//! something twice. [`Client::metrics`] counts what was done. For tests, the crate `ringmain-testing` runs a broker in the process.
 //!
 //! # What it costs
 //!
@@ -61,42 +62,63 @@
 //!
 //! Must never import: anything that exists on Linux only, any member of this workspace but `wire`.
 
+#![warn(unnameable_types)]
+
 pub mod blocking;
 pub mod core;
 pub mod driver;
 mod error;
 #[cfg(test)]
 mod fake_broker;
+mod progress;
+pub mod protocol;
 #[doc(hidden)]
 pub mod scram;
 mod security;
 
+// Inline, or the first page of the documentation lists them without their summaries.
+#[doc(inline)]
 pub use self::core::{
     Acks, AppendError, CircuitBreaker, CircuitState, ClientConfig, ClientMetrics, ConsumerConfig, Endpoint,
     Fetched, PartitionEnds, Position, ProduceRecord, ProducerConfig, ProducerIdentity, Record, Topic,
 };
+#[doc(inline)]
+pub use self::core::{Latencies, Metric, MetricValue};
+#[doc(inline)]
+pub use self::driver::PartitionLag;
+#[doc(inline)]
 pub use self::driver::{
     Client, Consumer, Delivered, GroupConfig, GroupConsumer, PendingDelivery, Producer, Rebalance,
     RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions,
     subscribed_topics,
 };
 pub use self::error::{ClientError, Fault};
+pub use self::progress::Progress;
 #[doc(hidden)]
 pub use self::security::text_of;
 pub use self::security::{Login, Security, Tls, TlsProblem};
-pub use ringmain_wire::batch::Codec;
-pub use ringmain_wire::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TimestampMs, TopicId};
+#[doc(no_inline)]
+pub use bytes::Bytes;
+pub use ringmain_wire::batch::{BatchError, Codec, UnknownCodec};
+pub use ringmain_wire::ids::{
+    LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, ShardId,
+    TimestampMs, TopicId,
+};
 pub use ringmain_wire::native::cluster::{
     ClusterDescription, NodeDescription, NodeDriver, PartitionReplicas, ReplicaStatus, TopicReplicas,
 };
 pub use ringmain_wire::native::errors::ErrorCode;
+pub use ringmain_wire::native::frame::FrameError;
 pub use ringmain_wire::native::groups::{
     DescribeGroupResponse, GroupErrorCode, GroupListing, GroupMemberDescription, GroupOffset, GroupPartition,
     GroupRebalance,
 };
 pub use ringmain_wire::native::messages::{
-    AlterTopicRequest, ConfigEntry, CreateTopicRequest, TopicDescription, TopicSummary,
+    AlterTopicRequest, ConfigEntry, CreateTopicRequest, ListedOffset, PartitionMetadata, TopicDescription,
+    TopicMetadata, TopicSummary,
 };
 pub use ringmain_wire::native::transactions::{
     Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,
 };
+#[doc(no_inline)]
+pub use rustls::ClientConfig as RustlsConfig;

@@ -1,4 +1,5 @@
-//! Members depend downwards only: `wire <- wal <- shard <- ringmain` and `wire <- client <- bench`.
+//! Members depend downwards only: `wire <- wal <- shard <- ringmain` and `wire <- client <- bench`. The broker for
+//! users' tests, `client/testing`, stands on top.
 
 use toml::{Table, Value};
 
@@ -14,6 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("wal/", &["ringmain-wire"]),
     ("shard/", &["ringmain-wal", "ringmain-wire"]),
     ("client/", &["ringmain-wire"]),
+    ("client/testing/", &["ringmain", "ringmain-client"]),
     ("bench/", &["ringmain-client", "ringmain-wire"]),
     ("tuning/", &[]),
     ("ci/", &[]),

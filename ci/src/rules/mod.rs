@@ -3,6 +3,7 @@
 mod arrows;
 mod boundaries;
 mod documents;
+mod exports;
 mod file_length;
 mod tree;
 
@@ -13,7 +14,7 @@ use self::tree::Tree;
 use crate::report::{Ended, Tally};
 
 /// Every rule, in the order in which they are reported.
-const RULES: &[Rule] = &[boundaries::RULE, arrows::RULE, file_length::RULE, documents::RULE];
+const RULES: &[Rule] = &[boundaries::RULE, arrows::RULE, exports::RULE, file_length::RULE, documents::RULE];
 
 /// Something that must hold everywhere in the tree.
 struct Rule {

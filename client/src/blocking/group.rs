@@ -14,7 +14,7 @@ use crate::error::ClientError;
 pub struct GroupConsumer {
     // Before the carrier: its end is told to a runtime that still runs.
     pub(super) member: driver::GroupConsumer,
-    carrier: Arc<Carrier>,
+    pub(super) carrier: Arc<Carrier>,
 }
 
 impl Client {

@@ -5,6 +5,7 @@
 
 mod group;
 mod layout;
+mod reading;
 mod transactions;
 
 use std::future::Future;
@@ -55,7 +56,7 @@ pub struct Consumer {
     carrier: Arc<Carrier>,
 }
 
-/// Records one by one, waiting for more as long as it takes; see [`Consumer::records`].
+/// Records one by one, waiting for more until the end of a range or of the client; see [`Consumer::records`].
 #[derive(Debug)]
 pub struct Records {
     records: driver::Records,

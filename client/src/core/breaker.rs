@@ -20,13 +20,13 @@ impl Default for CircuitBreaker {
 }
 
 impl CircuitBreaker {
-    /// The same, opened by so many failures in a row.
+    /// The same, opened by so many failures in a row. Default: 5.
     #[must_use]
     pub const fn after_failures(self, failures: NonZeroU32) -> Self {
         Self { failures: failures.get(), ..self }
     }
 
-    /// The same, which lets one record try after so long.
+    /// The same, which lets one record try after so long. Default: 30 s.
     #[must_use]
     pub const fn open_for(self, open_for: Duration) -> Self {
         Self { open_for, ..self }

@@ -49,6 +49,11 @@ impl ClientCore {
         self.assign_added();
     }
 
+    /// Reads no partitions that are added to a topic from now on.
+    pub(crate) fn unfollow(&mut self, consumer: ConsumerKey, topic: TopicId) {
+        self.following.topics.remove(&(consumer, topic));
+    }
+
     /// Notes that topics which are followed have to be asked for, if it is time.
     pub(super) fn look_for_added(&mut self, now: Duration) {
         if self.following.deadline().is_some_and(|due| due <= now) {

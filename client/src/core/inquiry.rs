@@ -15,6 +15,7 @@ use ringmain_wire::native::vouching::CheckPasswordRequest;
 
 use super::backoff::Jitter;
 use super::connection::Connection;
+use super::tries::Tries;
 use super::{Purpose, RequestId};
 use crate::error::{ClientError, Fault};
 
@@ -56,6 +57,18 @@ pub(crate) enum Inquiry {
 }
 
 impl Inquiry {
+    const fn changes(&self) -> bool {
+        matches!(
+            self,
+            Self::AlterUser(_)
+                | Self::AlterAcls(_)
+                | Self::AlterQuota(_)
+                | Self::Reassign(_)
+                | Self::Decommission(_)
+                | Self::Recover(_)
+        )
+    }
+
     const fn api(&self) -> Api {
         match self {
             Self::Cluster => Api::DescribeCluster,
@@ -95,12 +108,20 @@ struct Pending {
     retry_at: Duration,
     attempts: u32,
     sent: bool,
+    tries: Tries,
 }
 
 impl Inquiries {
     /// Takes a question; it is given up at `deadline`.
     pub(super) fn ask(&mut self, id: RequestId, inquiry: Inquiry, deadline: Duration) {
-        let pending = Pending { inquiry, deadline, retry_at: Duration::ZERO, attempts: 0, sent: false };
+        let pending = Pending {
+            inquiry,
+            deadline,
+            retry_at: Duration::ZERO,
+            attempts: 0,
+            sent: false,
+            tries: Tries::default(),
+        };
         self.pending.insert(id, pending);
     }
 
@@ -117,6 +138,7 @@ impl Inquiries {
                 continue;
             }
             pending.sent = true;
+            pending.tries.handle_sent();
             let (api, purpose) = (pending.inquiry.api(), Purpose::Inquiry(id));
             match &pending.inquiry {
                 Inquiry::Cluster
@@ -166,6 +188,9 @@ impl Inquiries {
     /// The broker answered.
     pub(super) fn handle_answer(&mut self, now: Duration, id: RequestId, body: Outcome, jitter: &mut Jitter) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
+        if let Err(error) = &body {
+            pending.tries.handle_refusal_of_question(error);
+        }
         if body.as_ref().is_err_and(|error| error.fault() == Fault::Retriable) {
             pending.sent = false;
             pending.retry_at = now + jitter.delay(pending.attempts);
@@ -202,8 +227,8 @@ impl Inquiries {
     }
 
     fn finish(&mut self, id: RequestId, outcome: Outcome) {
-        if self.pending.remove(&id).is_some() {
-            self.answers.push_back((id, outcome));
+        if let Some(Pending { inquiry, tries, .. }) = self.pending.remove(&id) {
+            self.answers.push_back((id, outcome.map_err(|error| tries.explain(error, inquiry.changes()))));
         }
     }
 }

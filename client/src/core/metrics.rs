@@ -3,10 +3,10 @@
 use core::time::Duration;
 
 use super::producer::ProduceCommand;
-use super::{CircuitState, ClientCore, Delivery, Fetched};
+use super::{CircuitState, ClientCore, Delivery, Fetched, Latencies};
 
 /// Counters of one client since it began, over all its producers and consumers, and some gauges. [`ClientMetrics::named_since`] makes
-/// rates and averages of them.
+/// rates and averages of them, [`ClientMetrics::list`] gives each with its name and kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientMetrics {
@@ -60,6 +60,11 @@ pub struct ClientMetrics {
     pub circuit_opened: u64,
     /// Records that it has refused.
     pub records_rejected: u64,
+    /// How long it took from when records were taken until they were stored, with lingering and retries. Each counts with the time of
+    /// the first one of its batch.
+    pub delivery_latency: Latencies,
+    /// Gauge: the [lag](super::Position::lag) of all partitions that are read, added up.
+    pub records_lag: u64,
 }
 
 impl ClientCore {
@@ -68,11 +73,16 @@ impl ClientCore {
         let buffered: usize = self.producers.values().map(super::Producer::buffered_bytes).sum();
         let available = self.producers.values().map(|producer| producer.available_bytes() as u64);
         let connections = self.links.established() as u64;
+        let lags = || self.consumers.values().flat_map(super::Consumer::lags);
+        let mut delivery_latency = self.metrics.delivery_latency;
+        self.producers.values().for_each(|producer| delivery_latency.add(&producer.latencies));
         ClientMetrics {
+            delivery_latency,
+            records_lag: lags().fold(0, u64::saturating_add),
             connections,
             connections_closed: self.metrics.connections_established.saturating_sub(connections),
             buffer_available_bytes: available.fold(0, u64::saturating_add),
-            records_lag_max: self.consumers.values().filter_map(super::Consumer::lag_max).max().unwrap_or(0),
+            records_lag_max: lags().max().unwrap_or(0),
             circuit: self.breaker.state(),
             circuit_opened: self.breaker.opened,
             records_rejected: self.breaker.rejected,

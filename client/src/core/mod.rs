@@ -20,7 +20,9 @@ mod following;
 mod greeting;
 pub(crate) mod group;
 mod inquiry;
+mod latencies;
 mod links;
+mod listed_metrics;
 mod metrics;
 mod named_metrics;
 mod outages;
@@ -31,6 +33,7 @@ mod receiving;
 mod request;
 mod routes;
 mod sending;
+mod tries;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -45,6 +48,8 @@ pub use self::breaker::{CircuitBreaker, CircuitState};
 pub use self::cluster::Topic;
 pub use self::consumer::{ConsumerConfig, Fetched, Position, Record};
 pub use self::ends::PartitionEnds;
+pub use self::latencies::Latencies;
+pub use self::listed_metrics::{Metric, MetricValue};
 pub use self::metrics::ClientMetrics;
 pub use self::producer::{
     Acks, AppendError, Appended, BatchSerial, Delivery, ProduceRecord, ProducerConfig, ProducerIdentity,
@@ -134,14 +139,14 @@ pub enum Event {
 /// How a client connects and waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
-    /// Names the program in the broker's log.
+    /// Names the program in the broker's log. Default: `ringmain-client/` and the version.
     pub client_name: String,
-    /// How long establishing a connection, greeting included, may take.
+    /// How long establishing a connection, greeting included, may take. Default: 5 s.
     pub connect_timeout: Duration,
-    /// How long an answer may take before the connection counts as dead.
+    /// How long an answer may take before the connection counts as dead, and a question as failed. Default: 30 s.
     pub request_timeout: Duration,
     /// A connection that nothing went over for so long is closed, and made again when it is needed; one is always kept. To
-    /// be shorter than what firewalls and balancers on the way allow, often 10 minutes.
+    /// be shorter than what firewalls and balancers on the way allow, often 10 minutes. Default: 9 minutes.
     pub idle_timeout: Duration,
 }
 
@@ -320,7 +325,7 @@ impl ClientCore {
             if let Purpose::Produce { producer, batches, .. } = purpose
                 && let Some(producer) = self.producers.get_mut(&producer)
             {
-                producer.handle_sent(&batches);
+                producer.handle_sent(self.breaker.now(), &batches);
             }
         }
     }
@@ -461,6 +466,7 @@ impl ClientCore {
     pub fn close_producer(&mut self, producer: ProducerKey) -> Vec<Delivery> {
         if let Some(producer) = self.producers.get_mut(&producer) {
             producer.fail_all(&ClientError::Closed);
+            self.metrics.delivery_latency.add(&producer.latencies);
         }
         let failed = core::iter::from_fn(|| self.poll_delivery(producer)).collect();
         self.producers.remove(&producer);

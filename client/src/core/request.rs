@@ -16,6 +16,7 @@ use ringmain_wire::native::messages::{
 
 use super::backoff::Jitter;
 use super::connection::Connection;
+use super::tries::Tries;
 use super::{ClientCore, Purpose, RequestId};
 use crate::error::{ClientError, Fault, words_of};
 
@@ -134,6 +135,7 @@ struct Pending {
     retry_at: Duration,
     attempts: u32,
     sent: bool,
+    tries: Tries,
     last_error: Option<ClientError>,
 }
 
@@ -152,6 +154,7 @@ impl Requests {
             retry_at: Duration::ZERO,
             attempts: 0,
             sent: false,
+            tries: Tries::default(),
             last_error: None,
         };
         self.pending.insert(id, pending);
@@ -198,6 +201,7 @@ impl Requests {
     ) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         pending.sent = true;
+        pending.tries.handle_sent();
         let api = if pending.counts_replicas { Api::CreateTopicWithReplicas } else { pending.request.api() };
         let purpose = Purpose::Request(id);
         match &pending.request {
@@ -229,6 +233,9 @@ impl Requests {
         body: Result<Bytes, ClientError>,
         jitter: &mut Jitter,
     ) -> Result<Option<String>, ClientError> {
+        if let (Some(pending), Err(error)) = (self.pending.get_mut(&id), &body) {
+            pending.tries.handle_refusal_of_question(error);
+        }
         if body.as_ref().is_err_and(|error| error.code() == ErrorCode::UnsupportedVersion)
             && self.ask_as_before(id)
         {
@@ -292,8 +299,9 @@ impl Requests {
 
     /// It cannot even be sent.
     pub(super) fn finish(&mut self, id: RequestId, outcome: Result<Answer, ClientError>) {
-        if self.pending.remove(&id).is_some() {
-            self.answers.push_back((id, outcome));
+        if let Some(Pending { request, tries, .. }) = self.pending.remove(&id) {
+            let changes = request.changes().is_some() || matches!(request, Request::AlterTopic(_));
+            self.answers.push_back((id, outcome.map_err(|error| tries.explain(error, changes))));
         }
     }
 

@@ -10,7 +10,7 @@ use super::{Client, Phase, State};
 use crate::core::{ClientCore, ConsumerConfig, ConsumerKey, Fetched, Position, Record, Topic};
 use crate::error::ClientError;
 
-/// Where reading begins.
+/// Where reading begins, or a [range](Consumer::assign_range) ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// At the first record that is stored.
@@ -218,8 +218,12 @@ impl Consumer {
         let offset = client.offset_of(topic, partition, start).await?;
         client.shared().command(|state, _| {
             // Others may have it by now: a rebalance does not wait for the answer.
-            state.core.position(self.handle.key, known.partition(partition)?).ok_or_else(unread)?;
-            state.core.assign(self.handle.key, &known, partition, offset)
+            let (key, id) = (self.handle.key, known.partition(partition)?);
+            state.core.position(key, id).ok_or_else(unread)?;
+            let end = state.core.range_end(key, id);
+            state.core.assign(key, &known, partition, offset)?;
+            end.into_iter().for_each(|end| state.core.end_at(key, id, end));
+            Ok::<_, ClientError>(())
         })?;
         Ok(offset)
     }
@@ -252,7 +256,7 @@ impl Consumer {
     /// over restarts of the broker too.
     ///
     /// # Errors
-    /// [`ClientError::Closed`].
+    /// [`ClientError::Closed`], or [`ClientError::EndOfRange`] behind the last record of a [range](Consumer::assign_range).
     pub async fn next(&self) -> Result<Fetched, ClientError> {
         tokio::task::coop::consume_budget().await;
         self.handle.client.shared().wait_for(|state| self.take(state, ClientCore::poll_fetched)).await
@@ -263,7 +267,7 @@ impl Consumer {
         self.take(&mut self.handle.client.shared().lock(), ClientCore::poll_fetched)
     }
 
-    /// The next record, or why a partition is read no further; the outer error is the client's end.
+    /// The next record, or why a partition is read no further; the outer error is the end of the client or of a range.
     pub(super) async fn next_record(&self) -> Result<Result<Record, ClientError>, ClientError> {
         self.handle.client.shared().wait_for(|state| self.take(state, ClientCore::poll_record)).await
     }
@@ -285,11 +289,20 @@ impl Consumer {
         if state.core.take_room(self.handle.key) {
             self.handle.client.shared().work.notify_one();
         }
+        if state.core.is_at_end(self.handle.key) {
+            // Clones may wait for a record that will not come.
+            self.handle.client.shared().changed.notify_waiters();
+            return Some(taken.ok_or(ClientError::EndOfRange));
+        }
         taken.map(Ok)
     }
 }
 
 impl Consumer {
+    pub(super) fn client(&self) -> &Client {
+        &self.handle.client
+    }
+
     /// Its name in the core.
     pub(super) fn key(&self) -> ConsumerKey {
         self.handle.key

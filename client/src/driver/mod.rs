@@ -12,11 +12,13 @@ mod connecting;
 mod consumer;
 mod encryption;
 mod group;
+mod lag;
 mod layout;
 mod metrics;
 mod permissions;
 mod producer;
 mod quotas;
+mod range;
 mod receipt;
 mod records;
 mod transactions;
@@ -43,6 +45,7 @@ pub use self::consumer::{Consumer, Start};
 pub use self::group::{
     GroupConfig, GroupConsumer, Rebalance, RebalanceKind, assigned_partitions, subscribed_topics,
 };
+pub use self::lag::PartitionLag;
 pub use self::producer::Producer;
 pub use self::receipt::{Delivered, PendingDelivery};
 pub use self::records::Records;
@@ -162,7 +165,7 @@ impl Client {
     }
 
     /// The same client, whose questions about consumer groups and transactions fail after `patience` where no coordinator can answer
-    /// them. Without that they are asked again until the request times out, in case another node takes over.
+    /// them. Without that they are asked again until the request times out (30 s by default), in case another node takes over.
     #[must_use]
     pub fn with_group_patience(self, patience: Duration) -> Self {
         Self { group_patience: patience, ..self }

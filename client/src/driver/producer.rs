@@ -13,6 +13,7 @@ use crate::core::{
     RecordTag,
 };
 use crate::error::ClientError;
+use crate::progress::{METADATA, ROOM};
 
 /// Sends records. Cheap to clone; clones share buffer, order and producer id, and the failure that a flush tells: the
 /// first of them to flush hears of it. Where that matters, keep the futures of [`Producer::send`], or a producer each.
@@ -87,7 +88,8 @@ impl Producer {
     /// a large record may wait for as long as others keep the buffer full of small ones.
     ///
     /// # Errors
-    /// When the record cannot be produced, or there was no room or no topic within the delivery timeout.
+    /// When the record cannot be produced, or there was no room or no topic within the delivery timeout. It was not taken then, and is
+    /// not stored. Of an error of its future, [`ClientError::may_have_happened`] says that.
     pub async fn send(
         &self,
         topic: &str,
@@ -112,7 +114,8 @@ impl Producer {
     /// Sends everything taken so far without lingering, and waits until all of it has its outcome.
     ///
     /// # Errors
-    /// The first failure of a record since the last flush of any clone, told once; each record's future tells its own, too.
+    /// The first failure of a record that nobody was told of yet, by its future or by a flush of any clone. A future tells its own
+    /// in any case.
     /// [`ClientError::Closed`] when the client has ended.
     pub async fn flush(&self) -> Result<(), ClientError> {
         let (key, shared) = (self.handle.key, self.shared());
@@ -179,7 +182,7 @@ impl Producer {
         let taken = tokio::time::timeout(self.handle.delivery_timeout, taken).await;
         shared.work.notify_one();
         taken.unwrap_or_else(|_| {
-            let waited_for = if is_full { "room in the producer's buffer" } else { "metadata of the topic" };
+            let waited_for = if is_full { ROOM } else { METADATA };
             let error = ClientError::TimedOut { waited_for: waited_for.to_owned() };
             shared.command(|state, now| state.core.handle_not_taken(now, &error));
             Err(error)

@@ -34,6 +34,8 @@ pub struct PendingDelivery {
     timestamp: TimestampMs,
     /// Its place among those who wait for the receipt, once it does.
     waiting_at: Option<usize>,
+    /// It has given its failure to somebody.
+    has_told: bool,
 }
 
 /// Shared by the futures of one batch's records.
@@ -46,14 +48,18 @@ struct Receipt {
 struct ReceiptState {
     outcome: Option<Result<(PartitionIndex, Stored), ClientError>>,
     waiting: Vec<Waker>,
+    /// Records that have failed, and whose futures have not told that.
+    untold: usize,
 }
 
 /// The receipts of one producer's batches that have no outcome yet, where someone holds the future of a record.
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
     batches: BTreeMap<BatchSerial, Arc<Receipt>>,
-    /// The first failure that no flush has told yet.
-    failure: Option<ClientError>,
+    /// Batches that have failed since the last flush, the oldest first; without some that a flush would never tell of.
+    failed: Vec<Arc<Receipt>>,
+    /// How many of them were left by the last weeding.
+    failed_kept: usize,
     /// Records that failed since then, and nobody waited for: they were posted.
     lost: usize,
 }
@@ -61,19 +67,32 @@ pub(super) struct Receipts {
 impl PendingDelivery {
     /// The outcome if it is known already.
     pub fn try_take(&mut self) -> Option<Result<Delivered, ClientError>> {
-        self.outcome(&self.receipt.lock())
+        self.take_or_wait(None)
     }
 
-    fn outcome(&self, state: &ReceiptState) -> Option<Result<Delivered, ClientError>> {
-        state.outcome.as_ref().map(|outcome| match outcome {
-            Ok((partition, stored)) => Ok(Delivered {
+    fn take_or_wait(&mut self, waker: Option<&Waker>) -> Option<Result<Delivered, ClientError>> {
+        let state = &mut *self.receipt.lock();
+        match &state.outcome {
+            Some(Ok((partition, stored))) => Some(Ok(Delivered {
                 partition: *partition,
                 offset: stored.offset(self.place),
                 timestamp: self.timestamp,
                 duplicate: stored.duplicate,
-            }),
-            Err(error) => Err(error.clone()),
-        })
+            })),
+            Some(Err(error)) => {
+                state.untold -= usize::from(!std::mem::replace(&mut self.has_told, true));
+                Some(Err(error.clone()))
+            }
+            None => {
+                let waker = waker?;
+                let waiting_at = *self.waiting_at.get_or_insert(state.waiting.len());
+                match state.waiting.get_mut(waiting_at) {
+                    Some(known) => known.clone_from(waker),
+                    None => state.waiting.push(waker.clone()),
+                }
+                None
+            }
+        }
     }
 }
 
@@ -81,18 +100,7 @@ impl Future for PendingDelivery {
     type Output = Result<Delivered, ClientError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let pending = self.get_mut();
-        let mut state = pending.receipt.lock();
-        if let Some(outcome) = pending.outcome(&state) {
-            return Poll::Ready(outcome);
-        }
-        let waiting_at = *pending.waiting_at.get_or_insert(state.waiting.len());
-        match state.waiting.get_mut(waiting_at) {
-            Some(waker) => waker.clone_from(context.waker()),
-            None => state.waiting.push(context.waker().clone()),
-        }
-        drop(state);
-        Poll::Pending
+        self.get_mut().take_or_wait(Some(context.waker())).map_or(Poll::Pending, Poll::Ready)
     }
 }
 
@@ -106,35 +114,116 @@ impl Receipts {
     /// The future of a record that was just taken.
     pub(super) fn wait(&mut self, appended: Appended, timestamp: TimestampMs) -> PendingDelivery {
         let receipt = Arc::clone(self.batches.entry(appended.batch).or_default());
-        PendingDelivery { receipt, place: appended.place, timestamp, waiting_at: None }
+        PendingDelivery { receipt, place: appended.place, timestamp, waiting_at: None, has_told: false }
     }
 
     /// Tells the outcome of a batch to all who wait for it.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
-        if let Err(error) = &delivery.outcome {
-            self.failure.get_or_insert_with(|| error.clone());
-        }
-        let Some(receipt) = self.batches.remove(&delivery.batch) else {
-            self.lost += if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
-            return;
+        let untold = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
+        let receipt = match self.batches.remove(&delivery.batch) {
+            Some(receipt) => receipt,
+            None if untold == 0 => return,
+            None => {
+                self.lost += untold;
+                Arc::default()
+            }
         };
         let waiting = {
             let mut state = receipt.lock();
             state.outcome = Some(delivery.outcome.map(|stored| (delivery.partition, stored)));
+            state.untold = untold;
             std::mem::take(&mut state.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
+        if untold > 0 {
+            self.keep_failed(receipt);
+        }
     }
 
-    /// The first failure since the last call.
-    pub(super) const fn take_failure(&mut self) -> Option<ClientError> {
-        self.lost = 0;
-        self.failure.take()
+    /// Keeps no more of them than about twice as many as the program holds futures of.
+    fn keep_failed(&mut self, receipt: Arc<Receipt>) {
+        self.failed.push(receipt);
+        if self.failed.len() > 2 * self.failed_kept {
+            // Without a future it stays untold, and a flush does not look behind it. The count first: a future tells before it goes.
+            let mut is_final = false;
+            self.failed.retain(|receipt| {
+                let has_no_future = Arc::strong_count(receipt) == 1;
+                let stays = !is_final && receipt.lock().untold > 0;
+                is_final |= stays && has_no_future;
+                stays
+            });
+            self.failed_kept = self.failed.len();
+        }
+    }
+
+    /// The first failure since the last call that no future has told.
+    pub(super) fn take_failure(&mut self) -> Option<ClientError> {
+        (self.lost, self.failed_kept) = (0, 0);
+        std::mem::take(&mut self.failed).into_iter().find_map(|receipt| {
+            let state = receipt.lock();
+            state.outcome.clone().filter(|_| state.untold > 0)?.err()
+        })
     }
 
     /// How many posted records failed since then, and why the first one did.
     pub(super) fn take_lost(&mut self) -> Option<(usize, ClientError)> {
         let lost = self.lost;
         self.take_failure().filter(|_| lost > 0).map(|failure| (lost, failure))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::{RecordTag, SentRecord};
+
+    fn failure(batch: u64) -> ClientError {
+        ClientError::TimedOut { waited_for: batch.to_string() }
+    }
+
+    /// A batch of so many records fails, of which the first `sent` have futures.
+    fn fail(receipts: &mut Receipts, serial: u64, records: usize, sent: u32) -> Vec<PendingDelivery> {
+        let (batch, timestamp) = (BatchSerial(serial), TimestampMs(0));
+        let wait = |place| receipts.wait(Appended { batch, place, is_due: false }, timestamp);
+        let futures = (0..sent).map(wait).collect();
+        let records = vec![SentRecord { tag: RecordTag(0), timestamp }; records];
+        let (topic, partition) = ("orders".into(), PartitionIndex(0));
+        receipts.deliver(Delivery { batch, topic, partition, records, outcome: Err(failure(serial)) });
+        futures
+    }
+
+    fn handle(future: &mut PendingDelivery) {
+        assert!(future.try_take().unwrap().is_err());
+    }
+
+    #[test]
+    fn a_flush_tells_what_no_future_has_told() {
+        let mut receipts = Receipts::default();
+        fail(&mut receipts, 0, 2, 2).iter_mut().for_each(handle);
+        assert_eq!(receipts.take_failure(), None);
+        // One was posted.
+        fail(&mut receipts, 1, 3, 2).iter_mut().for_each(handle);
+        assert_eq!(receipts.take_failure(), Some(failure(1)));
+        // One is asked twice, the other not yet.
+        let mut futures = fail(&mut receipts, 2, 2, 2);
+        (0..2).for_each(|_| handle(&mut futures[0]));
+        assert_eq!(receipts.take_failure(), Some(failure(2)));
+        handle(&mut futures[1]);
+        assert_eq!(receipts.take_failure(), None);
+    }
+
+    #[test]
+    fn failures_without_a_flush_take_no_memory_and_the_first_untold_one_stays() {
+        let mut receipts = Receipts::default();
+        let mut held = fail(&mut receipts, 0, 1, 1);
+        for serial in 1..1_000 {
+            let mut futures = fail(&mut receipts, serial, 1, 1);
+            if serial < 500 {
+                handle(&mut futures[0]);
+            }
+            assert!(receipts.failed.len() < 10);
+        }
+        handle(&mut held[0]);
+        assert_eq!(receipts.take_failure(), Some(failure(500)));
     }
 }

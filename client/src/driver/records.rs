@@ -15,7 +15,8 @@ type Waiting = Pin<Box<dyn Future<Output = Result<Result<Record, ClientError>, C
 
 /// The records of a consumer, one by one: a [`Stream`], and [`Records::next`] for those who have no use for one.
 ///
-/// An error is a partition that is read no further; the others go on. It ends when the client does.
+/// An error is a partition that is read no further; the others go on. It ends when the client does, or the consumer's
+/// [range](Consumer::assign_range).
 pub struct Records {
     consumer: Consumer,
     waiting: Option<Waiting>,

@@ -221,6 +221,24 @@ async fn a_full_buffer_makes_send_wait_and_a_dropped_send_takes_nothing() {
 }
 
 #[tokio::test]
+async fn a_record_that_finds_no_room_in_time_says_so() {
+    let served = Served::start(1).await;
+    let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
+    client.topic(TOPIC).await.unwrap();
+    served.broker.lock().unwrap().frozen = true;
+    let delivery_timeout = Duration::from_millis(50);
+    let producer =
+        client.producer(ProducerConfig { buffer_bytes_max: 1, delivery_timeout, ..Default::default() });
+    // The record in the buffer is of a later time, and stays while the other one waits.
+    let (key, later) = (*client.shared().lock().receipts.keys().next().unwrap(), Duration::from_secs(600));
+    let tag = crate::core::RecordTag(0);
+    client.shared().lock().core.append(later, key, TOPIC, &record(0, b"stays"), tag).unwrap();
+    let error = producer.post(TOPIC, &record(0, b"waits")).await.unwrap_err();
+    assert!(matches!(error, ClientError::TimedOut { .. }), "{error}");
+    assert_eq!(error.progress(), crate::Progress::NoRoom);
+}
+
+#[tokio::test]
 async fn a_flush_tells_the_first_failure_once_and_a_close_waits_for_deliveries() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
@@ -229,6 +247,9 @@ async fn a_flush_tells_the_first_failure_once_and_a_close_waits_for_deliveries()
     producer.post(TOPIC, &record(0, b"refused")).await.unwrap();
     assert_eq!(producer.flush().await.unwrap_err().code(), ErrorCode::InvalidTimestamp);
     assert_eq!(producer.flush().await, Ok(()));
+    served.broker.lock().unwrap().produce_errors.push_back(Some(ErrorCode::InvalidTimestamp));
+    let handled = producer.send(TOPIC, &record(0, b"refused")).await.unwrap().await;
+    assert!(!handled.unwrap_err().may_have_happened());
     let clone = producer.clone();
     let mut last = clone.send(TOPIC, &record(0, b"last")).await.unwrap();
     assert_eq!(producer.close().await, Ok(()));

@@ -2,6 +2,7 @@
 
 mod config;
 mod due;
+mod range;
 mod record;
 
 use core::ops::Range;
@@ -56,6 +57,8 @@ pub(crate) struct Consumer {
     /// with one for all, shards that are asked in turns could always begin with the same partition.
     rotations: BTreeMap<NodeShard, usize>,
     jitter: Jitter,
+    /// Some partition was given an end.
+    has_range: bool,
 }
 
 #[derive(Debug)]
@@ -65,6 +68,8 @@ struct Assignment {
     /// Where the next fetch begins.
     fetch_offset: Offset,
     position: Position,
+    /// The first offset that is not to be read.
+    end: Option<Offset>,
     in_fetch: bool,
     paused: bool,
     /// It was added to its topic just now, and nothing was fetched of it yet: it is read from its first record on, and its
@@ -115,6 +120,7 @@ impl Consumer {
             generation_next: 0,
             rotations: BTreeMap::new(),
             jitter: Jitter::new(seed),
+            has_range: false,
         }
     }
 
@@ -123,9 +129,9 @@ impl Consumer {
         self.assignments.get(&partition).map(|assignment| assignment.position)
     }
 
-    /// How far it is behind in the partition where that is most.
-    pub(crate) fn lag_max(&self) -> Option<u64> {
-        self.assignments.values().filter_map(|assignment| assignment.position.lag()).max()
+    /// How far it is behind in each partition of which that is known.
+    pub(crate) fn lags(&self) -> impl Iterator<Item = u64> {
+        self.assignments.values().filter_map(|assignment| assignment.position.lag())
     }
 
     /// Reads a partition from `offset` on; one that is read already goes on there (seek).
@@ -138,6 +144,7 @@ impl Consumer {
             generation,
             fetch_offset: offset,
             position: Position { offset, high_watermark: None },
+            end: None,
             in_fetch: false,
             paused,
             is_new: false,
@@ -208,8 +215,9 @@ impl Consumer {
         let mut due = self.due.poll_changed(now, edition);
         due.retain(|partition| {
             let assignment = self.assignments.get(partition);
-            assignment.is_some_and(|it| !it.in_fetch && !it.paused && now >= it.retry_at)
-                && !self.failures.contains_key(partition)
+            assignment.is_some_and(|it| {
+                !it.in_fetch && !it.paused && now >= it.retry_at && it.reaches(it.fetch_offset)
+            }) && !self.failures.contains_key(partition)
         });
         due
     }
@@ -421,7 +429,7 @@ impl Consumer {
             if chunk.batches.is_empty() {
                 self.fetched.pop_front();
             }
-            match read {
+            match read.map(|read| assignment.within(read)) {
                 // A batch of markers or of records below the wanted offset gives none.
                 Ok((next, records)) if records.is_empty() => {
                     let next = next.max(wanted);
@@ -487,6 +495,7 @@ impl Consumer {
         if batches.is_empty() {
             return None;
         }
+        let batches = assignment.needed(batches);
         match next_offset(&batches, sent.offset) {
             Ok(next) => {
                 assignment.fetch_offset = next;

@@ -9,6 +9,9 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use crate::error::ClientError;
 
 /// A record that was read.
+///
+/// Key, value and headers are not copied out of what the broker has sent. As long as one of them lives, so does all of that answer: its
+/// batch and those fetched with it, up to several MiB. [`Record::detach`] records that are kept for long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The topic.
@@ -25,6 +28,18 @@ pub struct Record {
     pub value: Option<Bytes>,
     /// Its headers in order.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+impl Record {
+    /// The same with key, value and headers in memory of their own, so that it keeps nothing else alive.
+    #[must_use]
+    pub fn detach(mut self) -> Self {
+        let headers = self.headers.iter_mut().flat_map(|(name, value)| [Some(name), value.as_mut()]);
+        for field in [self.key.as_mut(), self.value.as_mut()].into_iter().chain(headers).flatten() {
+            *field = Bytes::copy_from_slice(field);
+        }
+        self
+    }
 }
 
 /// Length, attributes, time, offset, key, value and headers take at least a byte each.

@@ -9,6 +9,7 @@ use ringmain_wire::native::messages::{ProduceResponse, ProducedPart};
 use super::queue::Fate;
 use super::{Acks, Producer, SentBatch, Stored};
 use crate::error::ClientError;
+use crate::progress::leaves_nothing;
 
 impl Producer {
     /// The broker answered a request. Returns the partitions whose owner has to be asked for again.
@@ -74,13 +75,16 @@ impl Producer {
                 return self.handle_error(now, sent, error);
             }
         };
-        self.handle_stored(sent, stored);
+        self.handle_stored(now, sent, stored);
         None
     }
 
     fn handle_error(&mut self, now: Duration, sent: SentBatch, error: ClientError) -> Option<PartitionId> {
         let queue = self.queues.get_mut(&sent.partition)?;
         let code = error.code();
+        if leaves_nothing(code) {
+            queue.note_refused(sent.serial);
+        }
         let gap = matches!(code, ErrorCode::OutOfOrderSequence | ErrorCode::UnknownProducer)
             && queue.explains_gap(sent.serial);
         if gap {

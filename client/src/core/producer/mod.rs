@@ -27,7 +27,7 @@ pub use self::record::{
 use self::buffers::Buffers;
 use self::queue::{Batch, Fate, IN_FLIGHT_MAX, Identity, Joined, Opening, Queue, SendRules};
 use super::backoff::Jitter;
-use super::{ConnectionId, Topic};
+use super::{ConnectionId, Latencies, Topic};
 use crate::error::ClientError;
 
 /// Names one batch in a request.
@@ -74,6 +74,8 @@ pub(crate) struct Producer {
     ended: bool,
     /// Its identity was given to it, and is never exchanged for another.
     is_resumed: bool,
+    /// How long its records took to be stored.
+    pub(super) latencies: Latencies,
 }
 
 /// How far the producer is with getting its id.
@@ -122,6 +124,7 @@ impl Producer {
             deliveries: VecDeque::new(),
             ended: false,
             is_resumed: false,
+            latencies: Latencies::default(),
         }
     }
 
@@ -327,17 +330,18 @@ impl Producer {
     }
 
     /// A request without an answer was given to the socket: no more will be known of its batches.
-    pub(crate) fn handle_sent(&mut self, batches: &[SentBatch]) {
+    pub(crate) fn handle_sent(&mut self, now: Duration, batches: &[SentBatch]) {
         for sent in batches {
-            self.handle_stored(*sent, Stored { base_offset: None, duplicate: false });
+            self.handle_stored(now, *sent, Stored { base_offset: None, duplicate: false });
         }
     }
 
     /// The broker stored a batch, or will not say.
-    fn handle_stored(&mut self, sent: SentBatch, stored: Stored) {
+    fn handle_stored(&mut self, now: Duration, sent: SentBatch, stored: Stored) {
         let Some(queue) = self.queues.get_mut(&sent.partition) else { return };
         let Some(mut batch) = queue.handle_stored(sent.serial) else { return };
         self.buffered_bytes -= batch.bytes;
+        self.latencies.note(now.saturating_sub(batch.created), batch.records.len() as u32);
         let sealed = batch.take_sealed();
         // What is compressed lies in memory that is too small for the next batch.
         if self.config.codec == Codec::None {
@@ -470,6 +474,7 @@ impl Producer {
                     return Some(TakenBatch { serial, bytes, is_retry });
                 }
                 Ok((serial, bytes)) => {
+                    queue.note_refused(serial);
                     let length = bytes.len();
                     let error = ClientError::Refused {
                         code: ErrorCode::MessageTooLarge,

@@ -12,6 +12,7 @@ use ringmain_wire::native::errors::ErrorCode;
 use super::buffers::Buffers;
 use super::{BatchSerial, Delivery, ProduceRecord, ProducerConfig, SentRecord, Stored};
 use crate::core::ConnectionId;
+use crate::core::tries::Tries;
 use crate::error::ClientError;
 
 /// Batches of one partition that may be on their way at once; as many as a broker remembers to recognise duplicates.
@@ -46,6 +47,8 @@ pub(super) struct Batch {
     /// An earlier attempt was refused by a node that may have given it to others before it lost the lead. If so, the next leader
     /// has it, and knows the producer.
     may_be_copied: bool,
+    /// All attempts, under whichever sequence: what its records are told when it fails.
+    tries: Tries,
 }
 
 #[derive(Debug)]
@@ -169,6 +172,7 @@ impl Queue {
                 in_flight: false,
                 may_be_stored: false,
                 may_be_copied: false,
+                tries: Tries::default(),
             });
         }
         let batch = self.batches.back_mut().expect("one is open");
@@ -284,6 +288,7 @@ impl Queue {
             self.sequence_next = self.sequence_next.plus(batch.records.len() as u32);
         }
         batch.in_flight = true;
+        batch.tries.handle_sent();
         self.in_flight_on = Some(connection);
         let Content::Sealed(bytes) = &batch.content else { unreachable!("sealed above") };
         Ok((batch.serial, bytes.clone()))
@@ -362,6 +367,13 @@ impl Queue {
         }
         self.handle_gap(serial);
         true
+    }
+
+    /// Nothing of an attempt is stored.
+    pub(super) fn note_refused(&mut self, serial: u64) {
+        if let Some(place) = self.place(serial) {
+            self.batches[place].tries.handle_refused();
+        }
     }
 
     /// No answer came: worth telling unless the broker had said more before.
@@ -452,7 +464,7 @@ impl Queue {
             topic: Arc::clone(&self.topic),
             partition: self.partition.index,
             records: batch.records,
-            outcome,
+            outcome: outcome.map_err(|error| error.after(batch.tries.progress())),
         }
     }
 

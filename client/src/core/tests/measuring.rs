@@ -66,3 +66,40 @@ fn producers_share_a_connection_which_ends_after_nine_idle_minutes() {
     send(&mut world);
     assert_eq!(counts(&world), (3, 1));
 }
+
+#[test]
+fn delivery_latency_counts_the_linger_and_outlives_its_producer() {
+    let mut world = World::with_topic(1, TOPIC, 1);
+    let producer =
+        world.core.open_producer(ProducerConfig { linger: SECOND / 5, ..ProducerConfig::default() });
+    (0..4).for_each(|tag| world.append(producer, TOPIC, Some(0), None, "v", tag).unwrap());
+    world.advance(5 * SECOND);
+    let latency = world.core.metrics().delivery_latency;
+    assert_eq!(
+        (latency.count(), latency.sum(), latency.quantile(0.5)),
+        (4, SECOND / 5 * 4, Some(SECOND / 4))
+    );
+    world.core.close_producer(producer);
+    let page: String = world.core.metrics().list().iter().map(ToString::to_string).collect();
+    for line in [
+        "# TYPE ringmain_client_delivery_seconds histogram",
+        "ringmain_client_delivery_seconds_bucket{le=\"0.1\"} 0",
+        "ringmain_client_delivery_seconds_bucket{le=\"0.25\"} 4",
+        "ringmain_client_delivery_seconds_bucket{le=\"+Inf\"} 4",
+        "ringmain_client_delivery_seconds_sum 0.8",
+        "ringmain_client_records_delivered_total 4",
+    ] {
+        assert!(page.lines().any(|found| found == line), "{line} in {page}");
+    }
+}
+
+#[test]
+fn listed_metrics_are_named_by_their_kind_and_documented() {
+    let page = include_str!("../../../../docs/client.md");
+    let list = ClientMetrics::default().list();
+    for Metric { name, value, .. } in &list {
+        assert_eq!(name.ends_with("_total"), value.kind() == "counter", "{name}");
+        assert_eq!(list.iter().filter(|other| other.name == *name).count(), 1, "{name}");
+        assert!(page.contains(&format!("`{}`", name.trim_start_matches("ringmain_client_"))), "{name}");
+    }
+}

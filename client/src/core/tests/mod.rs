@@ -8,6 +8,8 @@ mod identities;
 mod leaders;
 mod measuring;
 mod producing;
+mod progressing;
 mod random;
+mod ranges;
 mod unacknowledged;
 mod world;

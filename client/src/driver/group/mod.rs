@@ -29,7 +29,7 @@ pub use self::questions::{assigned_partitions, subscribed_topics};
 /// and is not done when a member ends is read again by others. Dropped without [`GroupConsumer::leave`], it leaves by itself
 /// as long as its runtime lives, and what was given out last counts as not done.
 pub struct GroupConsumer {
-    client: Client,
+    pub(super) client: Client,
     consumer: Consumer,
     /// What is left of a batch whose records are taken one by one.
     rest: VecDeque<Record>,

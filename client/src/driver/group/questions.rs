@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::core::ConsumerKey;
 use crate::core::group::{Asked, Question};
 use crate::driver::{Client, Forget, Phase};
-use crate::error::{ClientError, Fault};
+use crate::error::ClientError;
 
 /// Between two attempts while a coordinator cannot answer.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -136,7 +136,7 @@ impl Client {
                 return Err(ClientError::Protocol { violation: "an error that this client does not know" });
             };
             let error = ClientError::Group { group: group.to_owned(), code };
-            if error.fault() != Fault::Retriable || shared.now() + RETRY_AFTER >= patient_until {
+            if !error.may_pass() || shared.now() + RETRY_AFTER >= patient_until {
                 return Err(error);
             }
             sleep(RETRY_AFTER).await;

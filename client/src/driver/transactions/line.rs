@@ -16,7 +16,7 @@ use ringmain_wire::native::transactions::{
 use crate::core::ConsumerConfig;
 use crate::core::group::{Asked, Loaded};
 use crate::driver::{Client, Consumer};
-use crate::error::{ClientError, Fault};
+use crate::error::ClientError;
 
 /// Between the first two attempts; it doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -42,7 +42,7 @@ impl<'a> Attempts<'a> {
 
     /// Waits for the next one, or gives the error back that is not worth one.
     pub(super) async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
-        if error.fault() != Fault::Retriable || self.client.shared().now() + self.pause >= self.deadline {
+        if !error.may_pass() || self.client.shared().now() + self.pause >= self.deadline {
             return Err(error);
         }
         tokio::time::sleep(self.pause).await;

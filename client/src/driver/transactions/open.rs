@@ -192,10 +192,11 @@ impl<'a> Transaction<'a> {
         self.has_begun = true;
         // Offsets tend to come last: the records travel meanwhile.
         self.outbox.send_modify(Outbox::hurry);
+        let is_member = !commit.from.member.is_empty();
         let mut unanswered = Unanswered(Some(&self.outbox));
         let added = self.producer.line.commit_offsets(self.producer.holder, commit).await;
         unanswered.0 = None;
-        self.note(added)
+        self.note(if is_member { added.map_err(ClientError::for_member) } else { added })
     }
 
     /// A failure is one of the whole transaction.

@@ -6,7 +6,13 @@ use super::{DecodeError, RepairedTexts};
 pub const ELEMENTS_MAX: u32 = 128 * 1024;
 
 /// Longest text; Kafka's own limit, which flexible versions have too.
-pub(super) const TEXT_BYTES_MAX: usize = i16::MAX as usize;
+const TEXT_BYTES_MAX: usize = i16::MAX as usize;
+
+/// As many whole characters as fit into that.
+pub(super) fn cut(text: &str) -> &str {
+    let end = (0..=TEXT_BYTES_MAX.min(text.len())).rfind(|&end| text.is_char_boundary(end));
+    &text[..end.unwrap_or(0)]
+}
 
 /// What is left of a message of a known version.
 #[derive(Debug)]
@@ -83,7 +89,7 @@ impl<'a> Reader<'a> {
         }
         let (text, rest) = self.repaired.ok_or(DecodeError::Text)?.keep(bytes);
         self.repaired = Some(rest);
-        Ok(Some(&text[..text.floor_char_boundary(TEXT_BYTES_MAX)]))
+        Ok(Some(cut(text)))
     }
 
     /// Bytes behind their length.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::reader::TEXT_BYTES_MAX;
+use super::reader::cut;
 use crate::kafka::frame::SIZE_BYTES;
 
 /// Room for most answers, so that they are encoded with one allocation.
@@ -52,7 +52,7 @@ impl Writer {
 
     /// A text; what is too long for the wire is cut.
     pub(in crate::kafka) fn text(&mut self, text: Option<&str>) {
-        let text = text.map(|text| &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]);
+        let text = text.map(cut);
         match text {
             _ if self.flexible => self.length(text.map(str::len)),
             Some(text) => self.put(&(text.len() as i16).to_be_bytes()),

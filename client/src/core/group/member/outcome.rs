@@ -178,7 +178,7 @@ impl Member {
                 let failed = results.into_iter().find_map(GroupErrorCode::from_number);
                 failed.map_or(Ok(()), |code| Err(self.refusal(code)))
             }
-            Err(error) if error.fault() == Fault::Retriable => {
+            Err(error) if error.may_pass() => {
                 let is_rebalancing =
                     matches!(error, ClientError::Group { code: GroupErrorCode::Rebalancing, .. });
                 if !is_last && is_rebalancing {
@@ -211,7 +211,7 @@ impl Member {
         if is_last && (told.is_err() || !self.places.is_behind()) {
             self.go_on();
         }
-        Some(told)
+        Some(told.map_err(ClientError::for_member))
     }
 
     /// Partitions are read no further; `commits` is what the program says of them in the last moment. Whether they were lost, and with

@@ -317,6 +317,19 @@ fn who_is_thrown_out_commits_nothing_and_joins_as_somebody_new() {
 }
 
 #[test]
+fn a_commit_that_comes_too_late_is_told_as_a_lost_partition_and_not_tried_again() {
+    for code in [GroupErrorCode::StaleGeneration, GroupErrorCode::UnknownMember] {
+        let mut desk = Desk::new(terms());
+        desk.read();
+        desk.member.give(desk.now, &partition(0), Offset(12));
+        desk.member.commit();
+        let (request, _) = desk.commit();
+        assert!(desk.committed(&request, code.number()).unwrap().unwrap_err().is_partition_lost());
+        assert!(matches!(desk.next(), Task::Release { is_lost: true, .. }));
+    }
+}
+
+#[test]
 fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_back() {
     let mut desk = Desk::new(Terms { rebalance_timeout: 20 * SECOND, ..terms() });
     desk.read();

@@ -1,0 +1,46 @@
+//! Ranges and lag, for programs without a runtime.
+
+use std::ops::Range;
+
+use ringmain_wire::ids::Offset;
+
+use super::{Client, Consumer, GroupConsumer};
+use crate::{ClientError, PartitionLag, Start};
+
+impl Client {
+    /// See [`driver::Client::group_lag`](crate::Client::group_lag).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn group_lag(&self, group: &str) -> Result<Vec<PartitionLag>, ClientError> {
+        self.carrier.wait(self.client.group_lag(group))
+    }
+}
+
+impl Consumer {
+    /// See [`driver::Consumer::assign_range`](crate::Consumer::assign_range).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn assign_range(&self, topic: &str, range: Range<Start>) -> Result<Vec<Range<Offset>>, ClientError> {
+        self.carrier.wait(self.consumer.assign_range(topic, range))
+    }
+
+    /// See [`driver::Consumer::lag`](crate::Consumer::lag).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
+        self.carrier.wait(self.consumer.lag())
+    }
+}
+
+impl GroupConsumer {
+    /// See [`driver::GroupConsumer::lag`](crate::GroupConsumer::lag).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
+        self.carrier.wait(self.member.lag())
+    }
+}

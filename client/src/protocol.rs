@@ -1,0 +1,23 @@
+//! What tools ask a broker and what it answers, as far as methods of this crate take or give it and the crate's root lacks it.
+
+pub use ringmain_wire::native::cluster::NO_NODE;
+pub use ringmain_wire::native::errors::Blame;
+pub use ringmain_wire::native::frame::Api;
+pub use ringmain_wire::native::layout::{
+    DecommissionRequest, LayoutResponse, MoveProgress, NodeLayout, Orphan, PartitionMove, ReassignRequest,
+    RecoverRequest, RecoverResponse, Recovery, TopicLayout,
+};
+pub use ringmain_wire::native::messages::{
+    AddPartitionsRequest, Counter, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest,
+    LatencyBucket, ListTopicsRequest, ListTopicsResponse, MemoryUse, MetadataRequest, MetadataResponse,
+    ShardStages, ShardStats, StageLatency, StagesResponse, StatsRequest, StatsResponse, TIMESTAMP_END,
+    TIMESTAMP_KNOWN_END, TIMESTAMP_START, TopicSize,
+};
+pub use ringmain_wire::native::permissions::{AclEntry, AclsResponse, AlterAclsRequest};
+pub use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject, QuotasResponse};
+pub use ringmain_wire::native::users::{
+    AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
+};
+pub use ringmain_wire::native::vouching::{
+    CheckPasswordRequest, CheckPasswordResponse, VouchRequest, VouchedCaller,
+};

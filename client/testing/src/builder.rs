@@ -1,0 +1,108 @@
+//! What a test may choose of its broker, and how that starts.
+
+use std::net::SocketAddr;
+use std::num::NonZeroU8;
+use std::panic::resume_unwind;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ringmain::groups::GroupSettings;
+use ringmain::kafka::KafkaSettings;
+use ringmain::serve::{LoopbackPorts, ServeOptions, Setup};
+use ringmain_client::CreateTopicRequest;
+
+use crate::{TestBroker, TestBrokerError};
+
+/// Native clients, Kafka clients and HTTP have one each; those of the shards follow.
+const SHARED_PORTS: u16 = 3;
+/// A test of a member that dies need not wait for the 6 s that a broker asks for otherwise.
+const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+
+/// A [`TestBroker`] that is still to be started.
+#[derive(Clone, Debug)]
+#[must_use = "it does nothing until it is started"]
+pub struct TestBrokerBuilder {
+    topics: Vec<CreateTopicRequest>,
+    shards: NonZeroU8,
+    parent: PathBuf,
+}
+
+impl Default for TestBrokerBuilder {
+    fn default() -> Self {
+        Self { topics: Vec::new(), shards: NonZeroU8::MIN, parent: std::env::temp_dir() }
+    }
+}
+
+impl TestBrokerBuilder {
+    /// The same with a topic of so many partitions. Default: no topics.
+    pub fn topic(self, name: &str, partitions: u32) -> Self {
+        self.topic_with(CreateTopicRequest::new(name, partitions))
+    }
+
+    /// The same with a topic that has settings of its own.
+    pub fn topic_with(mut self, topic: CreateTopicRequest) -> Self {
+        self.topics.push(topic);
+        self
+    }
+
+    /// The same with so many shards, each a thread with up to 64 MiB of records in memory. Default: 1.
+    pub fn shards(self, shards: NonZeroU8) -> Self {
+        Self { shards, ..self }
+    }
+
+    /// The same with its temporary directory in `parent`, which has to exist. Default: the system's, which `TMPDIR` names.
+    pub fn directory_in(self, parent: impl Into<PathBuf>) -> Self {
+        Self { parent: parent.into(), ..self }
+    }
+
+    /// Starts it, and waits until it serves and has its topics.
+    ///
+    /// # Errors
+    /// When it cannot start, or refuses a topic; each says what to do about it.
+    pub fn start(self) -> Result<TestBroker, TestBrokerError> {
+        let Self { topics, shards, parent } = self;
+        let shards = u16::from(shards.get());
+        let directory = tempfile::Builder::new().prefix("ringmain-test-").tempdir_in(&parent);
+        let directory = directory.map_err(|error| TestBrokerError::Directory { parent, error })?;
+        let ports = LoopbackPorts::reserve(SHARED_PORTS + shards).map_err(TestBrokerError::Ports)?;
+        let addresses: Vec<SocketAddr> = ports.addresses().collect();
+        let [native, kafka, http, first_shard, ..] = addresses[..] else {
+            unreachable!("as many as were asked for")
+        };
+        let options = ServeOptions {
+            native,
+            native_shards: Some(first_shard.port()),
+            ..ServeOptions::small(directory.path().to_owned(), shards)
+        };
+        let groups = GroupSettings {
+            initial_rebalance_delay: Duration::ZERO,
+            session_timeout_min: SESSION_TIMEOUT_MIN,
+            ..GroupSettings::default()
+        };
+        let mut broker = TestBroker {
+            node: None,
+            setup: Setup::new(options)
+                .with_kafka(kafka, KafkaSettings::default())
+                .with_http(http)
+                .with_groups(groups),
+            address: native.to_string(),
+            kafka_address: kafka.to_string(),
+            http_address: http.to_string(),
+            _ports: ports,
+            directory,
+        };
+        broker.restart()?;
+        // On another thread: a blocking client must not wait on one of a runtime.
+        let created = std::thread::scope(|scope| scope.spawn(|| create(&broker, topics)).join());
+        created.unwrap_or_else(|panic| resume_unwind(panic))?;
+        Ok(broker)
+    }
+}
+
+fn create(broker: &TestBroker, topics: Vec<CreateTopicRequest>) -> Result<(), TestBrokerError> {
+    topics.into_iter().try_for_each(|topic| {
+        let name = topic.name.clone();
+        let created = broker.blocking_client().and_then(|client| client.create_topic(topic));
+        created.map(drop).map_err(|error| TestBrokerError::Topic { name, error })
+    })
+}
