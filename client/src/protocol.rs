@@ -7,6 +7,7 @@ pub use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutResponse, MoveProgress, NodeLayout, Orphan, PartitionMove, ReassignRequest,
     RecoverRequest, RecoverResponse, Recovery, TopicLayout,
 };
+pub use ringmain_wire::native::leaders::NodeEndpoints;
 pub use ringmain_wire::native::messages::{
     AddPartitionsRequest, Counter, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest,
     LatencyBucket, ListTopicsRequest, ListTopicsResponse, MemoryUse, MetadataRequest, MetadataResponse,
@@ -19,5 +20,5 @@ pub use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
 };
 pub use ringmain_wire::native::vouching::{
-    CheckPasswordRequest, CheckPasswordResponse, VouchRequest, VouchedCaller,
+    CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
 };

@@ -14,6 +14,7 @@ use super::{BatchSerial, Delivery, ProduceRecord, ProducerConfig, SentRecord, St
 use crate::core::ConnectionId;
 use crate::core::tries::Tries;
 use crate::error::ClientError;
+use crate::progress::Progress;
 
 /// Batches of one partition that may be on their way at once; as many as a broker remembers to recognise duplicates.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
@@ -423,8 +424,11 @@ impl Queue {
     }
 
     /// Why the oldest batch was not delivered at the last attempt.
-    pub(super) const fn last_error(&self) -> Option<&ClientError> {
-        self.last_error.as_ref()
+    pub(super) fn last_error(&self) -> Option<&ClientError> {
+        // The loss of a connection with an earlier batch would put in doubt what is certain of this one.
+        let is_certain =
+            self.batches.front().is_some_and(|batch| batch.tries.progress() != Progress::Unknown);
+        self.last_error.as_ref().filter(|error| !(is_certain && error.code() == ErrorCode::TimedOut))
     }
 
     /// The same refusal with the topic's name where the broker, which knows only an id, has said nothing.

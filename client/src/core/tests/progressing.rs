@@ -47,6 +47,7 @@ fn a_record_without_an_answer_is_told_from_one_that_never_left() {
     let unanswered = failure(&mut world, producer);
     send(&mut world, producer);
     let unsent = failure(&mut world, producer);
+    assert_eq!(unsent.to_string(), "timed out waiting for delivery within 10000 ms, never sent");
     for (error, progress) in [(unanswered, Progress::Unknown), (unsent, Progress::NotSent)] {
         assert!(matches!(error, ClientError::TimedOut { .. }), "{error}");
         assert_eq!(error.progress(), progress, "{error}");
