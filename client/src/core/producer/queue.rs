@@ -12,7 +12,9 @@ use ringmain_wire::native::errors::ErrorCode;
 use super::buffers::Buffers;
 use super::{BatchSerial, Delivery, ProduceRecord, ProducerConfig, SentRecord, Stored};
 use crate::core::ConnectionId;
+use crate::core::tries::Tries;
 use crate::error::ClientError;
+use crate::progress::Progress;
 
 /// Batches of one partition that may be on their way at once; as many as a broker remembers to recognise duplicates.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
@@ -46,6 +48,8 @@ pub(super) struct Batch {
     /// An earlier attempt was refused by a node that may have given it to others before it lost the lead. If so, the next leader
     /// has it, and knows the producer.
     may_be_copied: bool,
+    /// All attempts, under whichever sequence: what its records are told when it fails.
+    tries: Tries,
 }
 
 #[derive(Debug)]
@@ -169,6 +173,7 @@ impl Queue {
                 in_flight: false,
                 may_be_stored: false,
                 may_be_copied: false,
+                tries: Tries::default(),
             });
         }
         let batch = self.batches.back_mut().expect("one is open");
@@ -284,6 +289,7 @@ impl Queue {
             self.sequence_next = self.sequence_next.plus(batch.records.len() as u32);
         }
         batch.in_flight = true;
+        batch.tries.handle_sent();
         self.in_flight_on = Some(connection);
         let Content::Sealed(bytes) = &batch.content else { unreachable!("sealed above") };
         Ok((batch.serial, bytes.clone()))
@@ -364,6 +370,13 @@ impl Queue {
         true
     }
 
+    /// Nothing of an attempt is stored.
+    pub(super) fn note_refused(&mut self, serial: u64) {
+        if let Some(place) = self.place(serial) {
+            self.batches[place].tries.handle_refused();
+        }
+    }
+
     /// No answer came: worth telling unless the broker had said more before.
     pub(super) fn note_connection_lost(&mut self) {
         self.last_error.get_or_insert(ClientError::ConnectionLost { request: "produce" });
@@ -411,8 +424,11 @@ impl Queue {
     }
 
     /// Why the oldest batch was not delivered at the last attempt.
-    pub(super) const fn last_error(&self) -> Option<&ClientError> {
-        self.last_error.as_ref()
+    pub(super) fn last_error(&self) -> Option<&ClientError> {
+        // The loss of a connection with an earlier batch would put in doubt what is certain of this one.
+        let is_certain =
+            self.batches.front().is_some_and(|batch| batch.tries.progress() != Progress::Unknown);
+        self.last_error.as_ref().filter(|error| !(is_certain && error.code() == ErrorCode::TimedOut))
     }
 
     /// The same refusal with the topic's name where the broker, which knows only an id, has said nothing.
@@ -452,7 +468,7 @@ impl Queue {
             topic: Arc::clone(&self.topic),
             partition: self.partition.index,
             records: batch.records,
-            outcome,
+            outcome: outcome.map_err(|error| error.after(batch.tries.progress())),
         }
     }
 
