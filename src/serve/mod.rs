@@ -305,7 +305,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let exporter = setup
         .traces
         .as_ref()
-        .map(|settings| Exporter::start(settings, (superblock.cluster_id, node), options.shards, seed));
+        .map(|settings| Exporter::start(settings, (superblock.cluster_id, node), options.shards, draw_entropy().1));
     let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in

@@ -222,7 +222,8 @@ impl Traces {
         let mut known = known.map(|(&(_, offset), record)| (offset, record)).peekable();
         for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
             while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
-                let is_given = offset >= header.base_offset && record.epoch == header.leader_epoch;
+                // Native readers of committed records get a batch without any in the place of one that was aborted.
+ let is_given = header.records > 0 && offset >= header.base_offset && record.epoch == header.leader_epoch;
                 if !is_given || record.fetches == FETCHES_MAX || now.since(record.since) > REMEMBERED_FOR {
                     continue;
                 }

@@ -21,7 +21,7 @@ pub(super) struct TraceArguments {
     /// Authorities of the collector's certificate [default: those that the host trusts].
     #[arg(long, value_name = "FILE", value_parser = checked(CA.name))]
     traces_ca: Option<String>,
-    /// Spans that each shard makes in a second at most [default: 1000].
+    /// Spans that each shard makes in a second, on average at most [default: 1000].
     #[arg(long, value_name = "N", value_parser = checked(RATE.name))]
     traces_rate: Option<String>,
 }
@@ -42,7 +42,10 @@ impl TraceArguments {
 pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
     let Some(url) = values.text(URL.name).filter(|&url| url != "off") else { return Ok(None) };
     let wrong = |name| move |problem| Failure::usage(format!("{}: {problem}", values.spoken(name)));
-    let settings = TraceSettings::new(url, values.text(CA.name).map(Path::new)).map_err(wrong(URL.name))?;
+    let authorities = values.text(CA.name).map(Path::new);
+    // The URL was checked when it was read.
+    let blamed = if authorities.is_some() { CA.name } else { URL.name };
+    let settings = TraceSettings::new(url, authorities).map_err(wrong(blamed))?;
     let settings = settings.with_rate(values.get(RATE.name, parse_rate)?).map_err(wrong(RATE.name))?;
     Ok(Some(match values.text(HEADERS_FILE.name) {
         Some(file) => settings.with_headers_file(Path::new(file)).map_err(wrong(HEADERS_FILE.name))?,

@@ -65,10 +65,15 @@ impl Collector {
     /// Sends spans. Gives how many of them were rejected.
     pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
         let silent = || Failure::passing(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
-        tokio::time::timeout(ANSWER_WITHIN, self.exchange(body)).await.unwrap_or_else(|_| Err(silent()))
+        let (connection, answer) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body)).await.unwrap_or_else(|_| Err(silent()))?;
+        // The spans are taken, whatever becomes of the rest of the answer.
+        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, to_bytes(answer, ANSWER_BYTES_MAX)).await else { return Ok(0) };
+        self.connection = Some(connection);
+        Ok(otlp::rejected(&answer))
     }
 
-    async fn exchange(&mut self, body: Bytes) -> Result<u64, Failure> {
+    /// Up to a status that says that they are taken.
+    async fn exchange(&mut self, body: Bytes) -> Result<(Connection, Body), Failure> {
         let mut connection = match self.connection.take().filter(|kept| !kept.requests.is_closed()) {
             Some(kept) => kept,
             None => self.connect().await?,
@@ -87,10 +92,7 @@ impl Collector {
             let asked = head.headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
             return Err(refusal(head.status, Duration::from_secs(asked.unwrap_or(0))));
         }
-        // The spans are taken, whatever becomes of the rest of the answer.
-        let Ok(answer) = to_bytes(Body::new(answer), ANSWER_BYTES_MAX).await else { return Ok(0) };
-        self.connection = Some(connection);
-        Ok(otlp::rejected(&answer))
+        Ok((connection, Body::new(answer)))
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {

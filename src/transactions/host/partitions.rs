@@ -75,6 +75,7 @@ impl ShardHost {
         let number = self.requests.insert(Waiting::ForTransaction(InStore::Batch(origin)));
         let sender = Sender { id: id.into(), enrols: true, can_abort: true };
         let terms = (Acks::All, Order::ByClient);
+        self.trace_received(now.mono);
         if let Some(result) =
             self.produce_for_sender(now, partition, terms, Some(&sender), batch, ticket(number, 0)).result
         {
