@@ -30,6 +30,7 @@ use super::config::keys::{
 };
 use super::config::periods::parse_period;
 use super::config::{self, Values};
+use super::number::within;
 use super::failure::Failure;
 use super::session::check_descriptors;
 use super::size::parse_size;
@@ -119,9 +120,9 @@ pub(super) struct ServeArguments {
     /// Whether log files full of large batches stay as segments, instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
-    /// Whether producers of a hot partition wait, so that other partitions of its shard need not [default: true].
-    #[arg(long, value_name = "true|false", value_parser = checked("storage.push_back"))]
-    push_back: Option<String>,
+    /// Percent of what it took unhindered that a hot partition gets at least beside others; 100 never pushes back [default: 5].
+    #[arg(long, value_name = "PERCENT", value_parser = checked("storage.hot_share"))]
+    hot_share: Option<String>,
     /// How fast each shard reads old records for copies on other nodes that lack them, in bytes a second [default: 32MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("cluster.catch_up_rate"))]
     catch_up_rate: Option<String>,
@@ -187,7 +188,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
-    setup = setup.with_push_back(values.get("storage.push_back", parse_bool)?);
+    setup = setup.with_hot_share(values.get("storage.hot_share", within(1..=100_u8))?);
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
@@ -279,7 +280,7 @@ impl ServeArguments {
             ("storage.groups_in_flight", &self.groups_in_flight),
             ("storage.group_size", &self.group_size),
             ("storage.write_once", &self.write_once),
-            ("storage.push_back", &self.push_back),
+            ("storage.hot_share", &self.hot_share),
             ("storage.scrub_rate", &self.scrub_rate),
             ("storage.scrub_every", &self.scrub_every),
         ];

@@ -161,7 +161,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         Some([key, ..]) if key.head.is_none() => format!("{} % of them have no key.", percent(key.share)),
         Some([key, ..]) => format!("{} % of them have the key {}.", percent(key.share), shown(key)),
     };
-    let waits = if heat.is_pushed_back { " Its producers are pushed back." } else { "" };
+    let waits = if heat.is_pushed_back { " Its producers are pushed back for the sake of others; see serve --hot-share." } else { "" };
     Some(format!(
         "Partition {} of {} gets as much as {limit} node {}, shard {} can take. It is written {} records and {} a second. {keys}{waits}",
         busy.index,
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(
             busy.words.as_deref().unwrap(),
             "Partition 38 of orders gets as much as the processor of node 3, shard 1 can take. It is written 100,000 records and \
-             31.2 MiB a second. 100 % of them have the key \"sale-item-123\". Its producers are pushed back."
+             31.2 MiB a second. 100 % of them have the key \"sale-item-123\". Its producers are pushed back for the sake of others; see serve --hot-share."
         );
         assert_eq!(names(&busy), ["salted_key", "more_partitions", "batches", "more_consumers"]);
         let numbers = [

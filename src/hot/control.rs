@@ -1,9 +1,8 @@
 //! How much hot partitions get while they are pushed back: as much as leaves their shard at ease.
 
-/// They begin with such a part of what they got done unhindered, and always get the second.
-const FIRST_PART: f64 = 1.0 / 3.0;
-const LEAST_PART: f64 = 1.0 / 5.0;
-/// They also get so much more than was usual for them, to work off what a spike has left; but only up to such a part of the former.
+/// They begin with such a part of what they got done unhindered.
+const FIRST_PART: f64 = 0.1;
+/// They always get so much more than was usual for them, to work off what a spike has left; but only up to such a part of that.
 const ABOVE_USUAL: f64 = 1.25;
 const USUAL_PART_MAX: f64 = 0.8;
 /// From look to look.
@@ -29,6 +28,8 @@ pub(super) struct Seen {
 pub(super) struct Control {
     allowed: f64,
     least: f64,
+    /// What they got done unhindered.
+    capacity: f64,
     /// Among how many shards that is divided. It follows from what arrives: their producers may have come to any of them.
     senders: f64,
     shards: f64,
@@ -36,11 +37,12 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// For partitions that got `capacity` done, and `usual` before the rush, on a node of so many shards.
-    pub(super) fn new(capacity: f64, usual: f64, shards: u16) -> Self {
-        let least = (usual * ABOVE_USUAL).clamp(capacity * LEAST_PART, capacity * USUAL_PART_MAX);
+    /// For partitions that got `capacity` done, and `usual` before the rush, on a node of so many shards. They get `least_part` of
+    /// the former in any case.
+    pub(super) fn new(capacity: f64, usual: f64, least_part: f64, shards: u16) -> Self {
+        let least = (usual * ABOVE_USUAL).min(capacity * USUAL_PART_MAX).max(capacity * least_part);
         let allowed = least.max(capacity * FIRST_PART);
-        Self { allowed, least, senders: 1.0, shards: f64::from(shards), unused_looks: 0 }
+        Self { allowed, least, capacity, senders: 1.0, shards: f64::from(shards), unused_looks: 0 }
     }
 
     pub(super) fn for_each_shard(self) -> f64 {
@@ -51,7 +53,7 @@ impl Control {
     pub(super) fn next(self, seen: Seen) -> Option<Self> {
         let is_unused = seen.hot < self.allowed * USED_PART;
         let unused_looks = if is_unused { self.unused_looks + 1 } else { 0 };
-        let is_filled_by_others = !seen.is_at_ease && seen.hot < seen.all / 2.0;
+        let is_filled_by_others = seen.all - seen.hot > self.capacity / 2.0;
         if unused_looks >= UNUSED_LOOKS || is_filled_by_others {
             return None;
         }

@@ -62,9 +62,10 @@ impl Hot {
 }
 
 impl ShardHost {
-    /// Whether producers of a hot partition are made to wait where other partitions share its shard.
-    pub fn set_push_back(&mut self, pushes_back: bool) {
-        self.hot.watch.pushes_back = pushes_back;
+    /// Where other partitions share its shard, a hot one gets at least so many percent of what it got done unhindered. With 100 its
+    /// producers never wait.
+    pub fn set_hot_share(&mut self, percent: u8) {
+        self.hot.watch.hot_share = percent.clamp(1, 100);
     }
 
     /// The store has taken the batch whose records were judged last.

@@ -17,6 +17,7 @@ mod tests;
 
 pub(crate) use host::Hot;
 pub(crate) use pacing::Pace;
+pub(crate) use watch::HOT_SHARE_DEFAULT;
 
 /// A batch takes its shard about as long as so many bytes more would.
 const BATCH_WORK: u64 = 4096;

@@ -97,13 +97,13 @@ fn a_partition_is_hot_after_a_second_and_keeps_the_whole_shard_while_it_is_alone
 }
 
 #[test]
-fn beside_others_it_gets_half_of_the_shard_however_many_shards_its_producers_came_to() {
+fn beside_others_it_gets_a_quarter_of_the_shard_however_many_shards_its_producers_came_to() {
     for senders in [1.0, 2.0, 4.0] {
         let mut shard = Shard { senders, ..Shard::new() };
-        shard.run(30, &[1_000, 2]);
+        shard.run(60, &[1_000, 2]);
         for _ in 0..100 {
             let done = shard.run(1, &[1_000, 2]);
-            assert!((CAPACITY / 3..CAPACITY * 3 / 5).contains(&done), "{senders}: {done}");
+            assert!((CAPACITY / 6..CAPACITY / 3).contains(&done), "{senders}: {done}");
         }
         assert_eq!(shard.hot(), [0]);
     }
@@ -144,7 +144,7 @@ fn nobody_is_pushed_back_where_the_load_is_even_or_the_shard_keeps_up_or_it_is_s
         assert_eq!((shard.hot(), shard.watch.pace()), (vec![], None), "{offered:?}");
     }
     let mut shard = Shard::new();
-    shard.watch.pushes_back = false;
+    shard.watch.hot_share = 100;
     assert_eq!((shard.run(40, &[1_000, 1]), shard.hot()), (CAPACITY, vec![0]));
 }
 
@@ -156,6 +156,16 @@ fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
         shard.run(1, &[20, 1]);
     }
     assert_eq!(shard.hot(), []);
+}
+
+#[test]
+fn beside_a_queue_that_stays_it_gets_what_was_set() {
+    for (percent, batches) in [(5, 14), (50, 140)] {
+        let mut shard = Shard { ahead: Backlog { unwritten: 1 << 20, uncommitted: 0 }, ..Shard::new() };
+        shard.watch.hot_share = percent;
+        let done = shard.run(40, &[280, 2]);
+        assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
+    }
 }
 
 #[test]
@@ -277,7 +287,7 @@ fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_
         assert_eq!(acknowledged(&mut node, other), 5);
         let at_once = acknowledged(&mut node, buyer);
         assert_eq!(at_once, 1 + shard);
-        node.pass(Duration::from_millis(100));
+        node.pass(Duration::from_millis(400));
         assert_eq!(at_once + acknowledged(&mut node, buyer), 6);
     }
 }

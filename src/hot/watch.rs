@@ -20,12 +20,18 @@ pub(super) const LOOKED_EVERY: Duration = Duration::from_millis(250);
 const SUSPICION_HOT: u8 = 4;
 const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
 
-/// A loop that works for such a part of the time does not keep up; below the second part it is at ease.
+/// A loop that works for such a part of the time does not keep up. Nor does one that works for the second part while hardly a batch
+/// finds the shard at ease: it has to wait for its disk in between.
 const BUSY: f64 = 0.8;
-const BUSY_AT_EASE: f64 = 0.5;
-/// The same of what most batches find ahead of them.
+const BUSY_IN_QUEUE: f64 = 0.6;
+/// It is at ease while it works no more than so much above what it did before the rush.
+const BUSY_MORE_AT_EASE: f64 = 0.25;
+/// What most batches find ahead of them on a shard that does not keep up; and one in a hundred at most, on one that is at ease.
 const BACKLOG: Backlog = Backlog { unwritten: 2 << 20, uncommitted: 4 << 20 };
-const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 128 << 10, uncommitted: 512 << 10 };
+const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256 << 10 };
+
+/// Percent of what they got done unhindered that hot partitions get at least, unless something else is set.
+pub(crate) const HOT_SHARE_DEFAULT: u8 = 5;
 
 /// Less work a second is never why a shard does not keep up: 16 MiB, or 4,000 small batches.
 const WORK_MIN: f64 = (16 << 20) as f64;
@@ -78,7 +84,10 @@ struct Span {
 #[derive(Clone, Debug)]
 pub(super) struct Watch {
     pub(super) loads: Loads,
-    pub(super) pushes_back: bool,
+    /// See [`HOT_SHARE_DEFAULT`]; with 100 nobody is pushed back.
+    pub(super) hot_share: u8,
+    /// How busy the loop was of late while there was no suspicion.
+    usual_busy: f64,
     shards: u16,
     looked: Mono,
     span: Span,
@@ -91,7 +100,7 @@ impl Watch {
     /// Of one of so many shards.
     pub(super) fn new(shards: u16) -> Self {
         let (loads, span) = (Loads::default(), Span::default());
-        Self { loads, pushes_back: true, shards, looked: Mono(0), span, capacity: 0.0, control: None }
+        Self { loads, hot_share: HOT_SHARE_DEFAULT, usual_busy: 0.0, shards, looked: Mono(0), span, capacity: 0.0, control: None }
     }
 
     /// The loop has worked for so long.
@@ -137,7 +146,7 @@ impl Watch {
             Some(Limit::Disk)
         } else if span.behind_copies * 2 > span.work {
             Some(Limit::Copies)
-        } else if busy >= BUSY {
+        } else if busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9) {
             Some(Limit::Processor)
         } else {
             span.lacked_room.then_some(Limit::Disk)
@@ -170,9 +179,11 @@ impl Watch {
             self.capacity = self.capacity.max(heavy / seconds);
         } else if self.loads.0.iter().all(|load| load.suspicion == 0) {
             self.capacity = 0.0;
+            self.usual_busy += (busy - self.usual_busy) * (f64::from(looks) / 16.0).min(1.0);
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
-        let is_at_ease = busy < BUSY_AT_EASE && span.behind_any * 4 <= span.work && !span.lacked_room;
+        let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY);
+ let is_at_ease = has_time && span.behind_any * 100 <= span.work && !span.lacked_room;
         let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());
@@ -182,7 +193,7 @@ impl Watch {
     fn steer(&mut self, seen: Seen, is_overloaded: bool) {
         let has_bystanders = self.loads.0.iter().any(|load| load.is_bystander && load.suspicion == 0);
         self.control = match self.control {
-            _ if !self.pushes_back || !has_bystanders || self.hot().next().is_none() => None,
+            _ if self.hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
             None => is_overloaded
                 .then(|| Control::new(self.capacity, self.hot().map(Load::usual).sum(), self.shards)),

@@ -360,7 +360,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
                 .with_lifetime(setup.login_lifetime),
             certificate: tls.as_ref().map(|tls| tls.standing()),
             keeps_room: reserves.is_some(),
-            pushes_back: setup.pushes_back,
+            hot_share: setup.hot_share,
             data_path: data_path.clone(),
             driver: driver.clone(),
             direct_io,

@@ -37,7 +37,7 @@ pub struct Setup {
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
-    pub(super) pushes_back: bool,
+    pub(super) hot_share: u8,
     pub(super) connection_limits: ConnectionLimits,
     /// Its number is the one that its data directory has, or that a cluster gives it.
     pub(super) takes_any_id: bool,
@@ -104,7 +104,7 @@ impl Setup {
             user_rules: None,
             kafka_tls: None,
             rack: None,
-            pushes_back: true,
+            hot_share: crate::hot::HOT_SHARE_DEFAULT,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             takes_any_id: false,
             traces: None,
@@ -263,10 +263,10 @@ impl Setup {
         Self { login_lifetime, ..self }
     }
 
-    /// The same; whether producers of a hot partition wait where other partitions share its shard. They do by default.
+    /// The same; a hot partition that is pushed back gets at least so many percent of what it took unhindered: 1 to 100, 5 by default.
     #[must_use]
-    pub fn with_push_back(self, pushes_back: bool) -> Self {
-        Self { pushes_back, ..self }
+    pub fn with_hot_share(self, hot_share: u8) -> Self {
+        Self { hot_share, ..self }
     }
 
     /// The same; who shows a certificate is the user that these rules make of its name. Clients show one where [`TlsSettings`] have

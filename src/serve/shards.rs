@@ -54,7 +54,7 @@ pub(super) struct Shard {
     pub(super) certificate: Option<Standing>,
     /// Room is kept there.
     pub(super) keeps_room: bool,
-    pub(super) pushes_back: bool,
+    pub(super) hot_share: u8,
     /// The same, from the root of the filesystem.
     pub(super) data_path: PathBuf,
     pub(super) driver: Choice,
@@ -187,7 +187,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         logins,
         certificate,
         keeps_room,
-        pushes_back,
+        hot_share,
         data_path,
         driver,
         direct_io,
@@ -232,7 +232,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_seats(seats, connections_max);
         host.set_driver(driver.runs_on());
         host.set_encryption(told);
-        host.set_push_back(pushes_back);
+        host.set_hot_share(hot_share);
         host.set_traces(traces);
         if keeps_room {
             host.set_room_kept();

@@ -43,7 +43,7 @@ pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
     let Some(url) = values.text(URL.name).filter(|&url| url != "off") else { return Ok(None) };
     let wrong = |name| move |problem| Failure::usage(format!("{}: {problem}", values.spoken(name)));
     let authorities = values.text(CA.name).map(Path::new);
-    // The URL was checked when it was read.
+    TraceSettings::split(url).map_err(wrong(URL.name))?;
     let blamed = if authorities.is_some() { CA.name } else { URL.name };
     let settings = TraceSettings::new(url, authorities).map_err(wrong(blamed))?;
     let settings = settings.with_rate(values.get(RATE.name, parse_rate)?).map_err(wrong(RATE.name))?;

@@ -55,7 +55,7 @@ impl TraceSettings {
     }
 
     /// Whether a URL asks for TLS, its host and port, and the path for spans.
-    fn split(url: &str) -> Result<(bool, Authority, String), String> {
+    pub(crate) fn split(url: &str) -> Result<(bool, Authority, String), String> {
         let expected = || "expected a URL, as in http://127.0.0.1:4318".to_owned();
         let url: Uri = url.parse().map_err(|_| expected())?;
         let scheme = url.scheme_str().filter(|scheme| ["http", "https"].contains(scheme));

@@ -389,12 +389,12 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_bool(text).map(drop),
     },
     Key {
-        name: "storage.push_back",
-        flag: "--push-back",
-        unit: "true or false",
-        default: "true",
-        what: "whether producers of a hot partition wait, so that other partitions of its shard need not",
-        check: |text| parse_bool(text).map(drop),
+        name: "storage.hot_share",
+        flag: "--hot-share",
+        unit: "percent",
+        default: "5",
+        what: "how much of what it took unhindered a hot partition gets at least beside others; 100 never pushes back",
+        check: |text| crate::cli::number::within(1..=100_u8)(text).map(drop),
     },
     Key {
         name: "storage.scrub_rate",
