@@ -116,6 +116,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim-cluster", 900, SIM_CLUSTER).politely(),
     proof("failover", 300, FAILOVER).in_company(),
     proof("failover-groups", 120, &["failover", "--groups"]).in_company(),
+    proof("workers", 300, &["failover", "--workers"]).in_company(),
     proof("failover-restart", 120, FAILOVER_RESTART).in_company(),
     proof("kill-9", 300, KILL_9).in_company(),
     proof("kill-9-proxy", 300, KILL_9_PROXY).in_company(),

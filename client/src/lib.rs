@@ -71,10 +71,12 @@ mod fake_broker;
 pub mod scram;
 mod security;
 
+pub use self::core::group::{LeaveError, Provenance, Uncommitted};
 pub use self::core::{
     Acks, AppendError, CircuitBreaker, CircuitState, ClientConfig, ClientMetrics, ConsumerConfig, Endpoint,
     Fetched, PartitionEnds, Position, ProduceRecord, ProducerConfig, ProducerIdentity, Record, Topic,
 };
+pub use self::driver::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 pub use self::driver::{
     Client, Consumer, Delivered, GroupConfig, GroupConsumer, PendingDelivery, Producer, Rebalance,
     RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions,

@@ -2,7 +2,7 @@
 //!
 //! Every member tells the leader its topics (`ConsumerProtocolSubscription`), the leader tells every member its partitions
 //! (`ConsumerProtocolAssignment`). Both are written in version 0, which all clients read, and read in any: what later versions add
-//! stands behind.
+//! stands behind. Only a member that keeps partitions while it joins needs version 1 to say so.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,26 @@ pub fn encode_subscription<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -
     topics.for_each(|topic| put_text(&mut bytes, topic));
     bytes.extend(NOTHING);
     bytes
+}
+
+/// The same of a native member that reads on in `kept` while it joins.
+pub fn encode_keeping<'a>(topics: impl ExactSizeIterator<Item = &'a str>, kept: &Shares) -> Vec<u8> {
+    let mut bytes = 1_i16.to_be_bytes().to_vec();
+    put_count(&mut bytes, topics.len());
+    topics.for_each(|topic| put_text(&mut bytes, topic));
+    put_count(&mut bytes, KEEPING.len());
+    bytes.extend(KEEPING);
+    put_shares(&mut bytes, kept.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())));
+    bytes
+}
+
+/// The inverse; `None` for any other member: what that says it owns, it may have given back.
+pub fn decode_kept(bytes: &[u8]) -> Option<Shares> {
+    let mut reader = Reader::behind_version(bytes)?;
+    for _ in 0..reader.number()? {
+        reader.text()?;
+    }
+    if reader.bytes()? == KEEPING { reader.shares() } else { None }
 }
 
 /// The topics that a member reads; `None` if that is no subscription.
@@ -45,12 +65,7 @@ pub fn encode_assignment<'a>(
     shares: impl ExactSizeIterator<Item = (&'a str, &'a [PartitionIndex])>,
 ) -> Vec<u8> {
     let mut bytes = 0_i16.to_be_bytes().to_vec();
-    put_count(&mut bytes, shares.len());
-    for (topic, partitions) in shares {
-        put_text(&mut bytes, topic);
-        put_count(&mut bytes, partitions.len());
-        partitions.iter().for_each(|partition| bytes.extend(partition.get().to_be_bytes()));
-    }
+    put_shares(&mut bytes, shares);
     bytes.extend(NOTHING);
     bytes
 }
@@ -71,6 +86,21 @@ pub fn has_user_data(assignment: &[u8]) -> bool {
 
 /// A field of bytes that is null: what assignors of other clients add.
 const NOTHING: [u8; 4] = (-1_i32).to_be_bytes();
+
+/// What a native member that keeps partitions has in that field.
+const KEEPING: &[u8] = b"keeps";
+
+fn put_shares<'a>(
+    bytes: &mut Vec<u8>,
+    shares: impl ExactSizeIterator<Item = (&'a str, &'a [PartitionIndex])>,
+) {
+    put_count(bytes, shares.len());
+    for (topic, partitions) in shares {
+        put_text(bytes, topic);
+        put_count(bytes, partitions.len());
+        partitions.iter().for_each(|partition| bytes.extend(partition.get().to_be_bytes()));
+    }
+}
 
 fn put_count(bytes: &mut Vec<u8>, count: usize) {
     bytes.extend(i32::try_from(count).unwrap_or(i32::MAX).to_be_bytes());
@@ -167,6 +197,16 @@ mod tests {
         let silent = [&[0, 0][..], &kept[2..]].concat();
         assert_eq!(decode_owned(&silent), Some(Shares::new()), "version 0 has no such field");
         assert_eq!(decode_owned(&kept[..15]), Some(Shares::new()), "the field was left out");
+    }
+
+    #[test]
+    fn what_a_native_member_keeps_is_what_it_owns_to_others_but_not_the_other_way_round() {
+        let shares = Shares::from([("a".to_owned(), vec![PartitionIndex(7)])]);
+        let keeping = encode_keeping(["a"].into_iter(), &shares);
+        assert_eq!(decode_subscription(&keeping), Some(vec!["a"]));
+        assert_eq!([decode_owned(&keeping), decode_kept(&keeping)], [Some(shares.clone()), Some(shares)]);
+        let owning = b"\0\x01\0\0\0\x01\0\x01a\0\0\0\x02xy\0\0\0\x01\0\x01a\0\0\0\x01\0\0\0\x07";
+        assert_eq!(decode_kept(owning), None);
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! Members of consumer groups that wait instead of awaiting.
 
+use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ringmain_wire::ids::{Offset, PartitionIndex};
 
-use super::{Carrier, Client};
+use super::{Carrier, Client, Producer};
+use crate::core::group::LeaveError;
 use crate::core::{Fetched, Position, Record};
-use crate::driver::{self, GroupConfig, Start};
+use crate::driver::{self, Chunk, Delivered, GroupConfig, Start};
 use crate::error::ClientError;
 
 /// A member of a consumer group; see [`driver::GroupConsumer`].
@@ -14,6 +17,20 @@ use crate::error::ClientError;
 pub struct GroupConsumer {
     // Before the carrier: its end is told to a runtime that still runs.
     pub(super) member: driver::GroupConsumer,
+    carrier: Arc<Carrier>,
+}
+
+/// Commits for a member from any thread; see [`driver::Committer`].
+#[derive(Clone, Debug)]
+pub struct Committer {
+    committer: driver::Committer,
+    carrier: Arc<Carrier>,
+}
+
+/// Sends records that cannot be done to a topic for them; see [`driver::DeadLetters`].
+#[derive(Clone, Debug)]
+pub struct DeadLetters {
+    letters: driver::DeadLetters,
     carrier: Arc<Carrier>,
 }
 
@@ -49,6 +66,34 @@ impl GroupConsumer {
     /// The same.
     pub fn next_record(&mut self) -> Result<Record, ClientError> {
         self.carrier.wait(self.member.next_record())
+    }
+
+    /// See [`driver::GroupConsumer::next_chunk`]. Its jobs may be done on any thread.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn next_chunk(&mut self, max: usize, wait: Duration) -> Result<Chunk, ClientError> {
+        self.carrier.wait(self.member.next_chunk(max, wait))
+    }
+
+    /// See [`driver::GroupConsumer::committer`].
+    pub fn committer(&self) -> Committer {
+        Committer { committer: self.member.committer(), carrier: Arc::clone(&self.carrier) }
+    }
+
+    /// See [`driver::GroupConsumer::pause`].
+    pub fn pause(&mut self, topic: &str, partition: PartitionIndex) {
+        self.member.pause(topic, partition);
+    }
+
+    /// See [`driver::GroupConsumer::resume`].
+    pub fn resume(&mut self, topic: &str, partition: PartitionIndex) {
+        self.member.resume(topic, partition);
+    }
+
+    /// See [`driver::GroupConsumer::paused`].
+    pub fn paused(&self) -> Vec<(Arc<str>, PartitionIndex)> {
+        self.member.paused()
     }
 
     /// See [`driver::GroupConsumer::commit`].
@@ -109,6 +154,15 @@ impl GroupConsumer {
         carrier.wait(member.leave())
     }
 
+    /// See [`driver::GroupConsumer::leave_within`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn leave_within(self, within: Duration) -> Result<(), LeaveError> {
+        let Self { member, carrier } = self;
+        carrier.wait(member.leave_within(within))
+    }
+
     /// See [`driver::GroupConsumer::abandon`].
     ///
     /// # Errors
@@ -116,5 +170,38 @@ impl GroupConsumer {
     pub fn abandon(self) -> Result<(), ClientError> {
         let Self { member, carrier } = self;
         carrier.wait(member.abandon())
+    }
+}
+
+impl Committer {
+    /// See [`driver::Committer::commit`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn commit(&self) -> Result<(), ClientError> {
+        self.carrier.wait(self.committer.commit())
+    }
+
+    /// See [`driver::Committer::commit_upto`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn commit_upto(&self, places: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
+        self.carrier.wait(self.committer.commit_upto(places))
+    }
+}
+
+impl DeadLetters {
+    /// See [`driver::DeadLetters::new`].
+    pub fn new(producer: Producer, topic: &str, group: &str) -> Self {
+        Self { letters: driver::DeadLetters::new(producer.producer, topic, group), carrier: producer.carrier }
+    }
+
+    /// See [`driver::DeadLetters::send`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn send(&self, record: &Record, reason: impl Display) -> Result<Delivered, ClientError> {
+        self.carrier.wait(self.letters.send(record, reason))
     }
 }

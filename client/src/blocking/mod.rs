@@ -30,7 +30,7 @@ use crate::driver::{self, Delivered, Start};
 use crate::error::ClientError;
 use crate::security::Security;
 
-pub use self::group::GroupConsumer;
+pub use self::group::{Committer, DeadLetters, GroupConsumer};
 pub use self::transactions::{Transaction, TransactionalProducer};
 
 /// A client of one cluster; see [`driver::Client`].

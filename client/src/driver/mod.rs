@@ -40,6 +40,7 @@ use crate::error::ClientError;
 use crate::security::{Logins, Security, Tls};
 
 pub use self::consumer::{Consumer, Start};
+pub use self::group::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 pub use self::group::{
     GroupConfig, GroupConsumer, Rebalance, RebalanceKind, assigned_partitions, subscribed_topics,
 };

@@ -27,6 +27,9 @@ struct Arguments {
     /// Instead, asks every node about consumer groups, and kills a coordinator.
     #[arg(long, group = "instead")]
     groups: bool,
+    /// Instead, lets the client's example of a worker bill orders, while workers come, go and crash, and a node is killed.
+    #[arg(long, group = "instead")]
+    workers: bool,
     /// Instead, lets a follower stand still for 10 s and then gives it an empty disk, and compares latencies.
     #[arg(long, group = "instead")]
     follower: bool,
@@ -67,7 +70,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    if let Some(ended) = failover::be_node() {
+    if let Some(ended) = failover::be_node().or_else(failover::be_worker) {
         return ended;
     }
     let arguments = Arguments::parse();
@@ -111,6 +114,9 @@ fn run(arguments: Arguments) -> Result<bool, FailoverError> {
     let judgement = Judgement { format: Format::Text, strict };
     if follower {
         return failover::run_follower(rate, judgement).map(|()| true);
+    }
+    if arguments.workers {
+        return failover::run_workers(judgement).map(|()| true);
     }
     if idle {
         return failover::run_idle(judgement).map(|()| true);

@@ -20,6 +20,7 @@ mod secure;
 mod steady;
 mod sweeper;
 mod upgrade;
+mod workers;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub use report::{FailoverError, FailoverReport};
 pub use secure::run as run_secure;
 pub use steady::run as run_steady;
 pub use upgrade::run as run_upgrade;
+pub use workers::{be_worker, run as run_workers};
 
 /// The name under which a proof's own binary is the command line.
 const PROGRAM: &str = "ringmain";

@@ -43,12 +43,17 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
 }
 
 /// Has clients of one kind share a topic, each keeping what need not move. Clients of several kinds do not agree on how to
-/// spread partitions so, with Kafka neither.
+/// spread partitions so, with Kafka neither. With native members they share in ranges.
 pub fn run_alike(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     for client in programs.libraries() {
         let topic = format!("shared-by-{}", client.name);
         findings.note(share(programs, broker, topic, Assignor::Cooperative, &[client]));
+        if let Subject::Ours(ours) = broker
+            && !client.has_own_assignor
+        {
+            findings.note(super::natives::run(programs, ours, client));
+        }
     }
     findings
 }

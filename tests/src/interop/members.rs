@@ -175,7 +175,7 @@ impl Member {
     }
 }
 
-fn is_even(mut held: Vec<&[u64]>) -> bool {
+pub(super) fn is_even(mut held: Vec<&[u64]>) -> bool {
     held.sort_unstable_by_key(|held| held.len());
     let mut all = held.concat();
     all.sort_unstable();

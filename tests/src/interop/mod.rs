@@ -18,6 +18,7 @@ mod kafka;
 mod logins;
 mod members;
 mod moves;
+mod natives;
 mod permissions;
 mod process;
 mod program;

@@ -16,6 +16,7 @@ mod peers;
 mod tls;
 mod transactions;
 mod web;
+mod workers;
 
 #[expect(dead_code, reason = "the test below calls what its main calls")]
 #[path = "../../../client/examples/order_workers.rs"]

@@ -1,14 +1,17 @@
-//! Who reads what: the partitions of all topics, shared out among the members of a group as Kafka's clients do it.
+//! Who reads what: the partitions of all topics, shared out among the members of a group as Kafka's clients do it, or so that
+//! few of them move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_wire::consumer_protocol::{Shares, decode_subscription, encode_assignment};
+use ringmain_wire::consumer_protocol::{Shares, decode_kept, decode_subscription, encode_assignment};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::groups::{GroupAssignment, JoinedGroupMember};
 
 /// A way to share partitions out that every member of the group knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
+    /// Members read on while the group shares out anew, and keep what need not move.
+    Cooperative,
     /// Neighbouring partitions of each topic.
     Range,
     /// One partition after another, over all topics.
@@ -17,22 +20,26 @@ pub(super) enum Assignor {
 
 impl Assignor {
     /// Preferred ones first.
-    pub(super) const ALL: [Self; 2] = [Self::Range, Self::RoundRobin];
+    pub(super) const ALL: [Self; 3] = [Self::Cooperative, Self::Range, Self::RoundRobin];
 
-    /// As Kafka's clients call it.
+    /// As Kafka's clients call it. Theirs that are cooperative do not agree with each other, so this one has a name of its own.
     pub(super) const fn name(self) -> &'static str {
         match self {
+            Self::Cooperative => "ringmain-cooperative",
             Self::Range => "range",
             Self::RoundRobin => "roundrobin",
         }
     }
 
     /// Shares the partitions of all topics out. Topics that nobody knows of have none.
+    ///
+    /// A partition that is to move and that its member still keeps goes to nobody: that member gives it back and joins again. Says
+    /// whether there is such a one.
     pub(super) fn assign(
         self,
         members: &[JoinedGroupMember],
         partitions: &BTreeMap<String, u32>,
-    ) -> Vec<GroupAssignment> {
+    ) -> (Vec<GroupAssignment>, bool) {
         let mut readers: Vec<Reader<'_>> = members.iter().map(Reader::new).collect();
         // As Kafka sorts them: those that keep their ids first, by these.
         readers.sort_by_key(|reader| {
@@ -40,22 +47,26 @@ impl Assignor {
             (instance.is_none(), instance.as_deref().unwrap_or(member), member.as_str())
         });
         match self {
+            Self::Cooperative => assign_with_few_moves(&mut readers, partitions),
             Self::Range => assign_ranges(&mut readers, partitions),
             Self::RoundRobin => assign_in_turns(&mut readers, partitions),
         }
+        let withholds = withhold(&mut readers);
         let told = readers.into_iter().map(|Reader { member, shares, .. }| GroupAssignment {
             member: member.member.clone(),
             assignment: encode_assignment(
                 shares.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
             ),
         });
-        told.collect()
+        (told.collect(), withholds)
     }
 }
 
 struct Reader<'a> {
     member: &'a JoinedGroupMember,
     topics: BTreeSet<&'a str>,
+    /// What it reads on while it joins.
+    kept: Shares,
     shares: Shares,
 }
 
@@ -63,13 +74,88 @@ impl<'a> Reader<'a> {
     fn new(member: &'a JoinedGroupMember) -> Self {
         // Who says something else is given nothing.
         let topics = decode_subscription(&member.metadata).unwrap_or_default();
-        Self { member, topics: topics.into_iter().collect(), shares: Shares::new() }
+        let kept = decode_kept(&member.metadata).unwrap_or_default();
+        Self { member, topics: topics.into_iter().collect(), kept, shares: Shares::new() }
     }
 
     fn take(&mut self, topic: &str, partitions: impl Iterator<Item = u32>) {
         let partitions = partitions.map(PartitionIndex);
         self.shares.entry(topic.to_owned()).or_default().extend(partitions);
     }
+}
+
+/// Takes from everybody what somebody else keeps; whether there was any.
+fn withhold(readers: &mut [Reader<'_>]) -> bool {
+    let mut keepers: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
+    for (place, reader) in readers.iter().enumerate() {
+        for (topic, partitions) in &reader.kept {
+            let keepers = keepers.entry(topic.clone()).or_default();
+            for &partition in partitions {
+                keepers.entry(partition).or_default().insert(place);
+            }
+        }
+    }
+    let mut withholds = false;
+    for (place, reader) in readers.iter_mut().enumerate() {
+        reader.shares.retain(|topic, partitions| {
+            let (Some(keepers), before) = (keepers.get(topic), partitions.len()) else { return true };
+            partitions.retain(|partition| keepers.get(partition).is_none_or(|all| all.iter().eq([&place])));
+            withholds |= partitions.len() < before;
+            !partitions.is_empty()
+        });
+    }
+    withholds
+}
+
+/// Everybody keeps what it has, who has least gets the rest, and then partitions move until no move makes it more even.
+fn assign_with_few_moves(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
+    let mut loads = vec![0_usize; readers.len()];
+    // Of each topic: who reads it with what it gets, and what nobody keeps.
+    let mut topics = Vec::new();
+    for (topic, &count) in partitions {
+        let mut free: BTreeSet<u32> = (0..count).collect();
+        let mut hands: Vec<(usize, Vec<u32>)> = Vec::new();
+        for (place, reader) in readers.iter().enumerate().filter(|(_, it)| it.topics.contains(topic.as_str()))
+        {
+            let kept = reader.kept.get(topic).into_iter().flatten().map(|partition| partition.get());
+            let kept: Vec<u32> = kept.filter(|partition| free.remove(partition)).collect();
+            loads[place] += kept.len();
+            hands.push((place, kept));
+        }
+        topics.push((topic, hands, free));
+    }
+    for (_, hands, free) in &mut topics {
+        for &partition in free.iter() {
+            let least = hands.iter_mut().min_by_key(|(place, hand)| (loads[*place], hand.len()));
+            let Some((place, hand)) = least else { break };
+            loads[*place] += 1;
+            hand.push(partition);
+        }
+    }
+    // One of each topic at a time, so that a newcomer gets some of all of them.
+    while topics.iter_mut().map(|(_, hands, _)| usize::from(move_one(hands, &mut loads))).sum::<usize>() > 0 {
+    }
+    for (topic, hands, _) in topics {
+        for (place, mut hand) in hands.into_iter().filter(|(_, hand)| !hand.is_empty()) {
+            hand.sort_unstable();
+            readers[place].take(topic, hand.into_iter());
+        }
+    }
+}
+
+/// Moves a partition of one topic from who has most to who has least, if that makes it more even.
+fn move_one(hands: &mut [(usize, Vec<u32>)], loads: &mut [usize]) -> bool {
+    let load = |&hand: &usize| loads[hands[hand].0];
+    let most = (0..hands.len()).filter(|&hand| !hands[hand].1.is_empty()).max_by_key(load);
+    let least = (0..hands.len()).min_by_key(load);
+    let Some((from, to)) = most.zip(least).filter(|(from, to)| load(from) > load(to) + 1) else {
+        return false;
+    };
+    let moved = hands[from].1.pop();
+    hands[to].1.extend(moved);
+    loads[hands[from].0] -= 1;
+    loads[hands[to].0] += 1;
+    true
 }
 
 fn assign_ranges(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
@@ -105,7 +191,7 @@ fn assign_in_turns(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::consumer_protocol::{decode_assignment, encode_subscription};
+    use ringmain_wire::consumer_protocol::{decode_assignment, encode_keeping, encode_subscription};
 
     use super::*;
 
@@ -124,7 +210,7 @@ mod tests {
         partitions: &[(&str, u32)],
     ) -> Vec<String> {
         let partitions = partitions.iter().map(|&(topic, count)| (topic.to_owned(), count)).collect();
-        let told = assignor.assign(members, &partitions).into_iter().map(|told| {
+        let told = assignor.assign(members, &partitions).0.into_iter().map(|told| {
             let shares = decode_assignment(&told.assignment).expect("it was just written");
             let shares = shares.into_iter().map(|(topic, partitions)| {
                 let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
@@ -133,6 +219,47 @@ mod tests {
             format!("{} {}", told.member, shares.collect::<Vec<_>>().join(" "))
         });
         told.collect()
+    }
+
+    fn keeping(id: &str, kept: &[u32]) -> JoinedGroupMember {
+        let kept = Shares::from([("orders".to_owned(), kept.iter().copied().map(PartitionIndex).collect())]);
+        JoinedGroupMember { metadata: encode_keeping(["orders"].into_iter(), &kept), ..member(id, None, &[]) }
+    }
+
+    #[test]
+    fn only_what_has_to_move_does_and_only_when_it_was_given_back() {
+        let round =
+            |members: &[JoinedGroupMember]| assigned(Assignor::Cooperative, members, &[("orders", 6)]);
+        let first = round(&[keeping("a", &[0, 2, 4]), keeping("b", &[1, 3, 5]), keeping("c", &[])]);
+        assert_eq!(first, ["a orders:0,2", "b orders:1,3", "c "]);
+        let a_is_slow = round(&[keeping("a", &[0, 2, 4]), keeping("b", &[1, 3]), keeping("c", &[])]);
+        assert_eq!(a_is_slow, ["a orders:0,2", "b orders:1,3", "c orders:5"]);
+        let last = round(&[keeping("a", &[0, 2]), keeping("b", &[1, 3]), keeping("c", &[5])]);
+        assert_eq!(last, ["a orders:0,2", "b orders:1,3", "c orders:4,5"]);
+        let b_has_left = round(&[keeping("a", &[0, 2]), keeping("c", &[4, 5])]);
+        assert_eq!(b_has_left, ["a orders:0,1,2", "c orders:3,4,5"]);
+    }
+
+    #[test]
+    fn what_two_keep_or_what_is_not_there_goes_to_nobody() {
+        let members = [keeping("a", &[0, 1, 9]), keeping("b", &[1, 2, 3])];
+        assert_eq!(
+            assigned(Assignor::Cooperative, &members, &[("orders", 4)]),
+            ["a orders:0", "b orders:2,3"]
+        );
+    }
+
+    #[test]
+    fn ranges_wait_for_who_still_keeps_them() {
+        let members = [keeping("a", &[0, 1, 2]), member("b", None, &["orders"])];
+        assert_eq!(assigned(Assignor::Range, &members, &[("orders", 4)]), ["a orders:0,1", "b orders:3"]);
+    }
+
+    #[test]
+    fn members_with_different_topics_get_as_much_as_each_other() {
+        let members = [member("a", None, &["images", "orders"]), member("b", None, &["orders"])];
+        let told = assigned(Assignor::Cooperative, &members, &[("images", 2), ("orders", 4), ("unread", 1)]);
+        assert_eq!(told, ["a images:0,1 orders:2", "b orders:0,1,3"]);
     }
 
     #[test]

@@ -1,12 +1,16 @@
 //! Consumer groups: the logic of one member, and questions about any group. Knows no sockets and no clocks.
 //!
-//! Reading order: `member` (when it joins, reads, commits and goes), `places` (how far it is), `assignment` (who reads what),
-//! `asking` (questions on their way to the broker).
+//! Reading order: `member` (when it joins, reads, commits and goes), `places` (how far it is), `loans` (records that are worked
+//! on), `assignment` (who reads what), `asking` (questions on their way to the broker). Beside them `lines` (order by key in a pool of
+//! tasks) and `provenance` (headers of dead letters).
 
 mod asking;
 mod assignment;
+mod lines;
+mod loans;
 mod member;
 mod places;
+mod provenance;
 
 use core::time::Duration;
 use std::ops::Range;
@@ -18,8 +22,13 @@ use super::{ClientCore, ConsumerKey, RequestId};
 use crate::error::ClientError;
 
 pub(crate) use self::asking::{Asked, GroupRequests, Loaded, Question};
-pub(crate) use self::member::{Counted, Member, Task, Terms};
+pub(crate) use self::lines::{Line, Lines};
+pub(crate) use self::loans::{Loan, Standing};
+pub use self::member::LeaveError;
+pub(crate) use self::member::{Aside, Counted, Member, Task, Terms};
+pub use self::places::Uncommitted;
 pub(crate) use self::places::{Begun, Partition};
+pub use self::provenance::Provenance;
 
 impl ClientCore {
     /// Asks about a group, on the connection of its `member` where it is one.
@@ -50,3 +59,6 @@ impl ClientCore {
         self.groups.poll_answer()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,16 @@
 //! How far a member is in the partitions that it has: what it gave out, what of that is done, and what the group knows.
 
+use core::fmt;
+use core::time::Duration;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::groups::GroupOffset;
+
+use super::loans::{Loan, Loans};
+use crate::core::Record;
 
 /// A partition by the name of its topic.
 pub(crate) type Partition = (Arc<str>, PartitionIndex);
@@ -18,13 +23,36 @@ pub(crate) struct Begun {
     pub(crate) committed: Option<Offset>,
 }
 
+/// Records that a member has done or begun, and that its group does not know to be done: the next member gets them again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Uncommitted {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// From the last commit that the broker has confirmed to behind the last such record.
+    pub offsets: Range<Offset>,
+}
+
+impl fmt::Display for Uncommitted {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { topic, partition, offsets } = self;
+        write!(out, "{topic}/{partition} offsets {} to {}", offsets.start, offsets.end.get() - 1)
+    }
+}
+
 /// All offsets are those of the next record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 struct Place {
     /// Where this member began, or went back to: what lies before that others have done.
     begun: Offset,
     given: Offset,
+    /// All before it is done, but for `loans`.
     done: Offset,
+    loans: Loans,
+    /// What was given out last was lent.
+    is_lending: bool,
     committed: Option<Offset>,
     /// What was given out before this has had its offset in a transaction.
     enrolled: Offset,
@@ -39,9 +67,18 @@ impl Place {
     fn lacks(&self, next: Offset) -> bool {
         !self.is_gone && self.committed != Some(next)
     }
+
+    /// What may be committed: no record before it is unfinished.
+    fn safe(&self) -> Offset {
+        self.loans.first_unfinished().map_or(self.done, |first| first.min(self.done))
+    }
+
+    fn is_behind(&self) -> bool {
+        self.lacks(self.safe())
+    }
 }
 
-/// The partitions of one member in one generation.
+/// The partitions of one member.
 #[derive(Debug, Default)]
 pub(super) struct Places {
     places: BTreeMap<Partition, Place>,
@@ -49,6 +86,8 @@ pub(super) struct Places {
     given: Vec<Partition>,
     /// Partitions went back of which records were given out whose offsets were in no transaction.
     has_dropped: bool,
+    /// What was not committed of partitions that went back.
+    forfeited: BTreeMap<Partition, Range<Offset>>,
 }
 
 impl Places {
@@ -56,18 +95,30 @@ impl Places {
         self.places.keys().cloned().collect()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
+    pub(super) fn has(&self, partition: &Partition) -> bool {
+        self.places.contains_key(partition)
+    }
+
     /// Reading begins, or goes on elsewhere.
     pub(super) fn begin(&mut self, begun: Begun) {
         let Begun { partition, offset, committed } = begun;
-        let before = self.places.get(&partition);
-        let begun = before.map_or(offset, |place| place.begun.min(offset));
-        let is_given = before.is_some_and(|place| place.is_given);
+        let before = self.places.remove(&partition);
+        let begun = before.as_ref().map_or(offset, |place| place.begun.min(offset));
+        let is_given = before.as_ref().is_some_and(|place| place.is_given);
+        let mut loans = before.map(|place| place.loans).unwrap_or_default();
+        loans.forget_from(offset);
         self.places.insert(
             partition,
             Place {
                 begun,
                 given: offset,
                 done: offset,
+                loans,
+                is_lending: false,
                 committed,
                 enrolled: offset,
                 is_given,
@@ -79,9 +130,40 @@ impl Places {
     /// Records up to there were given out.
     pub(super) fn give(&mut self, partition: &Partition, next: Offset) {
         if let Some(place) = self.places.get_mut(partition) {
-            place.given = next;
+            (place.given, place.is_lending) = (next, false);
             self.note_given(partition);
         }
+    }
+
+    /// A record was given out that is done when the program says so of it; `next` is behind it.
+    pub(super) fn lend(&mut self, now: Duration, loan: &Loan, next: Offset) {
+        let Some(place) = self.places.get_mut(&loan.partition) else { return };
+        // What was given out in another way is not done by that.
+        place.is_lending |= place.done == place.given;
+        place.given = next;
+        if place.is_lending {
+            place.done = next;
+        }
+        place.loans.lend(now, loan);
+    }
+
+    pub(super) fn loans(&self, partition: &Partition) -> Option<&Loans> {
+        self.places.get(partition).map(|place| &place.loans)
+    }
+
+    pub(super) fn loans_mut(&mut self, partition: &Partition) -> Option<&mut Loans> {
+        self.places.get_mut(partition).map(|place| &mut place.loans)
+    }
+
+    /// Since when the record is worked on that was lent first.
+    pub(super) fn lent_since(&self) -> Option<Duration> {
+        self.places.values().filter_map(|place| place.loans.since()).min()
+    }
+
+    /// A record that came back unfinished, of a partition that `is_open`.
+    pub(super) fn poll_returned(&mut self, is_open: impl Fn(&Partition) -> bool) -> Option<Record> {
+        let mut open = self.places.iter_mut().filter(|(it, place)| place.loans.has_returned() && is_open(it));
+        open.next()?.1.loans.poll_returned()
     }
 
     /// There are no records at these offsets. Where all before them `is_done` by itself, so are they.
@@ -129,6 +211,7 @@ impl Places {
             return false;
         };
         place.done = next;
+        place.loans.finish_before(next);
         self.note_given(partition);
         true
     }
@@ -140,7 +223,12 @@ impl Places {
 
     /// Whether the group does not know how far it is.
     pub(super) fn is_behind(&self) -> bool {
-        self.places.values().any(|place| place.lacks(place.done))
+        self.places.values().any(Place::is_behind)
+    }
+
+    /// The same of one partition.
+    pub(super) fn is_behind_in(&self, partition: &Partition) -> bool {
+        self.places.get(partition).is_some_and(Place::is_behind)
     }
 
     /// Whether records were given out that the group does not know to be done.
@@ -150,8 +238,8 @@ impl Places {
 
     /// What the group does not know yet.
     pub(super) fn uncommitted(&self) -> Vec<GroupOffset> {
-        let behind = self.places.iter().filter(|(_, place)| place.lacks(place.done));
-        behind.map(|(partition, place)| offset_of(partition, place.done)).collect()
+        let behind = self.places.iter().filter(|(_, place)| place.is_behind());
+        behind.map(|(partition, place)| offset_of(partition, place.safe())).collect()
     }
 
     /// The group knows that now; or never will, because the partition is gone.
@@ -179,9 +267,25 @@ impl Places {
     }
 
     pub(super) fn clear(&mut self) {
-        self.has_dropped |= self.places.values().any(|place| place.given != place.enrolled);
-        self.places.clear();
+        self.partitions().iter().for_each(|partition| self.remove(partition));
         self.given.clear();
+    }
+
+    /// A partition has gone back.
+    pub(super) fn remove(&mut self, partition: &Partition) {
+        let Some(place) = self.places.remove(partition) else { return };
+        self.has_dropped |= place.given != place.enrolled;
+        let from = place.committed.unwrap_or(place.begun);
+        let to = place.loans.reach().map_or(place.safe(), |reach| reach.max(place.safe()));
+        if from < to && !place.is_gone {
+            self.forfeited.insert(partition.clone(), from..to);
+        }
+    }
+
+    /// What was not committed of partitions that went back since the last call.
+    pub(super) fn take_forfeited(&mut self) -> Vec<Uncommitted> {
+        let forfeited = core::mem::take(&mut self.forfeited).into_iter();
+        forfeited.map(|((topic, partition), offsets)| Uncommitted { topic, partition, offsets }).collect()
     }
 }
 

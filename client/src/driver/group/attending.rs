@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::frame::Api;
-use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupOffset, GroupResults};
+use ringmain_wire::native::groups::{
+    CommitOffsetsRequest, GroupErrorCode, GroupOffset, GroupResults, SyncGroupResponse,
+};
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
 use super::config::{GroupConfig, RebalanceKind};
-use super::{Attendance, Client, Committer, Consumer, State, assigned_partitions, placing};
-use crate::core::group::{Counted, Member, Task};
+use super::{Attendance, Client, Consumer, State, Waiter, assigned_partitions, placing};
+use crate::core::group::{Aside, Counted, Member, Partition, Task};
 use crate::core::{ConsumerKey, Topic};
 use crate::error::ClientError;
 
@@ -53,19 +55,7 @@ impl Attending {
         // Also a listener that panics ends it: whoever waits for records must not wait on.
         let _ending = Ending(self.client.clone(), self.consumer.key());
         loop {
-            // Who asks for a commit while one is on its way waits for the next.
-            let next = self.client.shared().command(|State { core, members, .. }, now| {
-                let attendance = members.get_mut(&self.consumer.key())?;
-                // Before the program hears of it, which may take its time.
-                core.lost(self.consumer.key())
-                    .for_each(|partition| attendance.member.miss_topic(now, &partition));
-                let task = attendance.member.poll_task(now);
-                let is_commit = matches!(task, Task::Commit(_));
-                let committers =
-                    if is_commit { core::mem::take(&mut attendance.commits) } else { Vec::new() };
-                Some((task, committers))
-            });
-            let Some((task, committers)) = next else { return };
+            let Some((task, waiters)) = self.poll(Member::poll_task) else { return };
             match task {
                 Task::End => return,
                 Task::Wait(until) => self.wait(until).await,
@@ -74,7 +64,7 @@ impl Attending {
                     let asked = self.client.ask_member(self.consumer.key(), Api::JoinGroup, request, timeout);
                     tokio::select! {
                         joined = asked => self.tell(|member, now| member.handle_joined(now, joined)),
-                        () = self.told_to_leave() => None,
+                        () = self.attend_aside() => None,
                     };
                 }
                 Task::Count(topics) => {
@@ -100,8 +90,8 @@ impl Attending {
                     let synced =
                         self.client.ask_member(self.consumer.key(), Api::SyncGroup, request, timeout);
                     tokio::select! {
-                        synced = synced => self.tell(|member, now| member.handle_synced(now, synced)),
-                        () = self.told_to_leave() => None,
+                        synced = synced => self.take_share(synced),
+                        () = self.attend_aside() => None,
                     };
                 }
                 Task::Begin(partitions) => {
@@ -109,14 +99,16 @@ impl Attending {
                     let waits = self.tell(|member, now| member.waits_for_leaders(now)) == Some(true);
                     let found = placing::find(&self, partitions, waits).await;
                     // Some may be found later than the others.
-                    let held =
-                        self.tell(|member, _| member.is_reading().then(|| member.partitions())).flatten();
+                    let is_first = self.tell(|member, _| member.is_beginning()) == Some(true);
                     if let Ok(found) = &found
                         && is_assignment
-                        && (held.is_none() || !found.begun.is_empty())
+                        && (is_first || !found.begun.is_empty())
                     {
                         let begun = found.begun.iter().map(|begun| begun.partition.clone());
-                        let partitions = held.into_iter().flatten().chain(begun).collect();
+                        let held = self.tell(|member, _| member.partitions());
+                        let mut partitions: Vec<Partition> =
+                            held.into_iter().flatten().chain(begun).collect();
+                        partitions.sort_unstable();
                         self.config.listener.tell(RebalanceKind::Assigned, partitions);
                     }
                     let key = self.consumer.key();
@@ -131,30 +123,12 @@ impl Attending {
                     self.tell(|member, now| member.handle_heartbeat(now, heard));
                 }
                 Task::Commit(request) => {
-                    let current = CommitOffsetsRequest {
-                        from: request.from.clone(),
-                        offsets: self.of_current_topics(&request.offsets),
-                    };
-                    let outcome = if current.offsets.is_empty() {
-                        Ok(Default::default())
-                    } else {
-                        let (key, timeout) = (self.consumer.key(), self.client.shared().request_timeout);
-                        self.client.ask_member(key, Api::CommitOffsets, current, timeout).await
-                    };
-                    self.attend(|attendance, now| {
-                        match attendance.member.handle_committed(now, &request, outcome) {
-                            Some(told) => {
-                                tell_committers(committers, &told);
-                                if told.is_err() && !attendance.member.can_commit() {
-                                    // Its partitions have gone back without that, and without what was to be committed next.
-                                    tell_committers(core::mem::take(&mut attendance.commits), &told);
-                                }
-                            }
-                            None => attendance.commits.extend(committers),
-                        }
-                        attendance.settle_commits();
+                    let outcome = self.commit(Some(self.consumer.key()), &request).await;
+                    self.tell_committed(waiters, |member, now| {
+                        member.handle_committed(now, &request, outcome)
                     });
                 }
+                Task::Yield(partitions) => self.give_back(partitions),
                 Task::Release { partitions, is_lost } => {
                     self.client.shared().command(|state, _| state.core.unassign_all(self.consumer.key()));
                     let kind = if is_lost { RebalanceKind::Lost } else { RebalanceKind::Revoked };
@@ -173,13 +147,101 @@ impl Attending {
                     let timeout = self.client.shared().request_timeout;
                     let left: Result<GroupResults, _> =
                         self.client.ask_group(None, Api::LeaveGroup, request, timeout).await;
-                    if let Err(error) = left {
+                    if let Err(error) = &left {
                         tracing::debug!(%error, group = self.group, "the group notices by itself that a member is gone");
                     }
-                    self.tell(|member, _| member.handle_left());
+                    let refusal = left.as_ref().ok().and_then(|left| GroupErrorCode::from_number(left.error));
+                    let refusal = refusal.map(|code| ClientError::Group { group: self.group.clone(), code });
+                    self.tell(|member, now| member.handle_left(now, left.err().or(refusal)));
                 }
             }
         }
+    }
+
+    /// Does what the member wants while others are long in joining, on the way of all questions. Ends when it does not wait for them.
+    async fn attend_aside(&self) {
+        while let Some((aside, waiters)) = self.poll(Member::poll_aside) {
+            match aside {
+                Aside::Stop => return,
+                Aside::Wait(until) => self.wait(until).await,
+                Aside::Yield(partitions) => self.give_back(partitions),
+                Aside::Heartbeat(request) => {
+                    let timeout = self.config.terms.session_timeout / 2;
+                    let heard = self.client.ask_group(None, Api::GroupHeartbeat, request, timeout).await;
+                    self.tell(|member, now| member.handle_heartbeat_aside(now, heard));
+                }
+                Aside::Commit(request) => {
+                    let outcome = self.commit(None, &request).await;
+                    self.tell_committed(waiters, |member, now| {
+                        member.handle_committed_aside(now, &request, outcome)
+                    });
+                }
+            }
+        }
+    }
+
+    /// What the member wants, and how many wait for a commit by now: who asks while one is on its way waits for the next.
+    fn poll<T>(&self, poll: fn(&mut Member, Duration) -> T) -> Option<(T, usize)> {
+        self.client.shared().command(|State { core, members, .. }, now| {
+            let attendance = members.get_mut(&self.consumer.key())?;
+            // Before the program hears of it, which may take its time.
+            core.lost(self.consumer.key())
+                .for_each(|partition| attendance.member.miss_topic(now, &partition));
+            let wanted = poll(&mut attendance.member, now);
+            attendance.settle_commits();
+            Some((wanted, attendance.commits.len()))
+        })
+    }
+
+    /// What is not in its share is given out no more from this moment on.
+    fn take_share(&self, synced: Result<SyncGroupResponse, ClientError>) -> Option<()> {
+        let key = self.consumer.key();
+        self.client.shared().command(|State { core, members, .. }, now| {
+            let member = &mut members.get_mut(&key)?.member;
+            member.handle_synced(now, synced);
+            for (topic, index) in member.going() {
+                if let Some(partition) = core.partition(topic, *index) {
+                    core.unassign(key, partition);
+                }
+            }
+            Some(())
+        })
+    }
+
+    fn give_back(&self, partitions: Vec<Partition>) {
+        let commits = self.config.listener.tell(RebalanceKind::Revoked, partitions.clone());
+        self.tell(|member, _| member.handle_yielded(partitions, &commits));
+    }
+
+    async fn commit(
+        &self,
+        member: Option<ConsumerKey>,
+        request: &CommitOffsetsRequest,
+    ) -> Result<GroupResults, ClientError> {
+        let current = CommitOffsetsRequest {
+            from: request.from.clone(),
+            offsets: self.of_current_topics(&request.offsets),
+        };
+        if current.offsets.is_empty() {
+            return Ok(GroupResults::default());
+        }
+        self.client.ask_group(member, Api::CommitOffsets, current, self.client.shared().request_timeout).await
+    }
+
+    /// Tells the first so many `waiters` what came of a commit, unless it is tried again.
+    fn tell_committed(
+        &self,
+        waiters: usize,
+        handle: impl FnOnce(&mut Member, Duration) -> Option<Result<(), ClientError>>,
+    ) {
+        self.attend(|attendance, now| {
+            let Some(told) = handle(&mut attendance.member, now) else { return };
+            // Its partitions may have gone back without that, and without what was to be committed next.
+            let is_last = told.is_err() && !attendance.member.can_commit();
+            let waiters =
+                if is_last { attendance.commits.len() } else { waiters.min(attendance.commits.len()) };
+            tell_committers(attendance.commits.drain(..waiters).collect(), &told);
+        });
     }
 
     /// Offsets in topics that are there no more are left out: another one may have the name by now, whose records would be skipped.
@@ -218,13 +280,6 @@ impl Attending {
         Ok(topics)
     }
 
-    /// Others may be long in joining: a member that is to go does not wait for them.
-    async fn told_to_leave(&self) {
-        while self.tell(|member, _| member.is_leaving()) == Some(false) {
-            self.bell.notified().await;
-        }
-    }
-
     async fn wait(&self, until: Option<Duration>) {
         let until = until.and_then(|until| self.client.shared().epoch.checked_add(until));
         match until {
@@ -253,7 +308,7 @@ impl Attendance {
     }
 }
 
-fn tell_committers(committers: Vec<Committer>, told: &Result<(), ClientError>) {
+fn tell_committers(committers: Vec<Waiter>, told: &Result<(), ClientError>) {
     for committer in committers {
         // Gone meanwhile: then nobody wants to know.
         drop(committer.send(told.clone()));

@@ -36,6 +36,7 @@ impl Default for GroupConfig {
                 commit_every: Some(Duration::from_secs(5)),
                 session_timeout: Duration::from_secs(45),
                 rebalance_timeout: Duration::from_secs(300),
+                is_eager: false,
             },
         }
     }
@@ -50,14 +51,15 @@ impl GroupConfig {
     }
 
     /// Commits what was done that often [default: every 5 s], and whenever partitions are given back. Records are done when the
-    /// next ones are asked for.
+    /// next ones are asked for, a [`Job`](crate::Job) when it is said to be.
     #[must_use]
     pub fn commit_every(mut self, often: Duration) -> Self {
         self.terms.commit_every = Some(often);
         self
     }
 
-    /// Commits only what the program says is done.
+    /// Commits only what the program says is done: when it asks for that, and when partitions are given back [default: commits by
+    /// itself, see [`GroupConfig::commit_every`]].
     #[must_use]
     pub fn commit_by_hand(mut self) -> Self {
         self.terms.commit_every = None;
@@ -65,7 +67,8 @@ impl GroupConfig {
     }
 
     /// An id that this member keeps over restarts: if it is back within its session timeout, it goes on with the partitions that
-    /// it had, and nobody else notices. No two members of a group may have the same one.
+    /// it had, and nobody else notices. No two members of a group may have the same one [default: none, so that each
+    /// start is a new member].
     #[must_use]
     pub fn instance(mut self, id: impl Into<String>) -> Self {
         self.terms.instance = Some(id.into());
@@ -80,29 +83,38 @@ impl GroupConfig {
         self
     }
 
-    /// How long the records given out last may take to be worked through, and a rebalance to wait for that [default: 5 min].
-    /// Beyond it others get this member's partitions.
+    /// How long the records given out last, or a [`Job`](crate::Job), may take to be worked through, and a rebalance to wait for that
+    /// [default: 5 min]. Beyond it others get this member's partitions.
     #[must_use]
     pub fn rebalance_timeout(mut self, timeout: Duration) -> Self {
         self.terms.rebalance_timeout = timeout;
         self
     }
 
-    /// What the member is called where groups are described.
+    /// Gives all partitions back at every rebalance, and so do all other members of its group. Partitions are then shared out in
+    /// ranges: those with the same number in topics of the same size go to the same member. [Default: members read on, and give back
+    /// only what moves, while all of them can do that.]
+    #[must_use]
+    pub fn rebalance_eagerly(mut self) -> Self {
+        self.terms.is_eager = true;
+        self
+    }
+
+    /// What the member is called where groups are described [default: `ringmain-client`].
     #[must_use]
     pub fn client_name(mut self, name: impl Into<String>) -> Self {
         self.terms.client = name.into();
         self
     }
 
-    /// How records are fetched.
+    /// How records are fetched [default: [`ConsumerConfig::default`]].
     #[must_use]
     pub fn consumer(self, consumer: ConsumerConfig) -> Self {
         Self { consumer, ..self }
     }
 
     /// Is told whenever the member gets partitions or gives them back, on the thread that carries the client: it must be quick,
-    /// and must not wait for this client.
+    /// and must not wait for this client [default: nobody is told].
     #[must_use]
     pub fn on_rebalance(self, listener: impl FnMut(&mut Rebalance) + Send + 'static) -> Self {
         Self { listener: Listener(Some(Arc::new(Mutex::new(listener)))), ..self }
@@ -113,9 +125,9 @@ impl GroupConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RebalanceKind {
-    /// They are this member's from now on; these are all that it has.
+    /// They are this member's from now on; these are all that it has, with those that it has kept.
     Assigned,
-    /// They go back to the group. What is done by now can still be committed: [`Rebalance::commit`].
+    /// They go back to the group, and the member may keep others. What is done by now can still be committed: [`Rebalance::commit`].
     Revoked,
     /// Others may read them already: nothing of them can be committed any more.
     Lost,

@@ -1,8 +1,13 @@
 //! Members of consumer groups: the handle of the program, and the task that does what the core's member wants.
 
 mod attending;
+mod committing;
 mod config;
+mod dead_letters;
+mod jobs;
+mod leaving;
 mod placing;
+mod pool;
 mod questions;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,16 +16,21 @@ use std::sync::Arc;
 
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
-use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupErrorCode};
+use ringmain_wire::native::groups::CommitOffsetsRequest;
 use tokio::sync::{Notify, oneshot};
+use tokio::task::AbortHandle;
 
 use self::attending::Attending;
-use super::{Client, Consumer, Phase, Start, State};
+use super::{Client, Consumer, Phase, Shared, Start, State};
 use crate::core::group::{Member, Partition};
-use crate::core::{Fetched, Position, Record};
+use crate::core::{ClientCore, ConsumerKey, Fetched, Position, Record};
 use crate::error::ClientError;
 
+pub use self::committing::Committer;
 pub use self::config::{GroupConfig, Rebalance, RebalanceKind};
+pub use self::dead_letters::DeadLetters;
+pub use self::jobs::{Chunk, Job, Jobs};
+pub use self::pool::{PoolError, WorkerPool};
 pub use self::questions::{assigned_partitions, subscribed_topics};
 
 /// A member of a consumer group: reads its share of some topics, and keeps the group's offsets.
@@ -28,15 +38,22 @@ pub use self::questions::{assigned_partitions, subscribed_topics};
 /// Every record goes to one member. It is done when the next one is asked for, and then committed after a while; what was given out
 /// and is not done when a member ends is read again by others. Dropped without [`GroupConsumer::leave`], it leaves by itself
 /// as long as its runtime lives, and what was given out last counts as not done.
+///
+/// To work on many records at the same time, take them as [`Job`]s, which are done when the program says so: from
+/// [`GroupConsumer::next_chunk`] or [`GroupConsumer::jobs`], or let a [`WorkerPool`] do that.
 pub struct GroupConsumer {
     client: Client,
     consumer: Consumer,
     /// What is left of a batch whose records are taken one by one.
     rest: VecDeque<Record>,
     high_watermark: Offset,
+    /// Why a partition is read no further, where that came behind records of a chunk.
+    untold: Option<ClientError>,
+    /// Ends the task that attends to it.
+    attending: AbortHandle,
 }
 
-type Committer = oneshot::Sender<Result<(), ClientError>>;
+type Waiter = oneshot::Sender<Result<(), ClientError>>;
 
 /// A member as the driver keeps it.
 #[derive(Debug)]
@@ -45,7 +62,7 @@ pub(super) struct Attendance {
     /// Wakes the task that attends to it.
     bell: Arc<Notify>,
     /// Whoever waits for a commit.
-    commits: Vec<Committer>,
+    commits: Vec<Waiter>,
     /// What the topics of its partitions were when it began to read them.
     topics: BTreeMap<Arc<str>, TopicId>,
     /// Records were given out that others read again: nothing of them can be committed.
@@ -93,12 +110,15 @@ impl Client {
             state.members.insert(consumer.key(), attendance);
         });
         let (client, reader) = (self.clone(), consumer.clone());
-        tokio::spawn(Attending { client, consumer: reader, config, group, known, bell }.attend_on());
+        let attending =
+            tokio::spawn(Attending { client, consumer: reader, config, group, known, bell }.attend_on());
         Ok(GroupConsumer {
             client: self.clone(),
             consumer,
             rest: VecDeque::new(),
             high_watermark: Offset::ZERO,
+            untold: None,
+            attending: attending.abort_handle(),
         })
     }
 }
@@ -140,7 +160,8 @@ impl GroupConsumer {
         Ok(record)
     }
 
-    /// Commits all that was given out so far. Who asks again after an error commits nothing twice.
+    /// Commits all that was given out so far, up to the first [`Job`] of each partition that is not done. Who asks again after an error
+    /// commits nothing twice.
     ///
     /// A rebalance while the program waits for more is no error. What it has not committed by then is read again by whoever has the
     /// partition next, unless it commits that when its partitions are [revoked](RebalanceKind::Revoked).
@@ -149,11 +170,11 @@ impl GroupConsumer {
     /// When others read on already, because a record took too long or the broker was away: they have what was given out since the
     /// last commit again.
     pub async fn commit(&self) -> Result<(), ClientError> {
-        self.committed(|member| {
+        let commit = |member: &mut Member| {
             member.commit();
             Ok(())
-        })
-        .await
+        };
+        self.committer().committed(commit).await
     }
 
     /// Commits that `next` is the next record to be read of a partition.
@@ -167,7 +188,7 @@ impl GroupConsumer {
         next: Offset,
     ) -> Result<(), ClientError> {
         let partition = (Arc::from(topic), partition);
-        self.committed(|member| member.commit_upto(&partition, next)).await
+        self.committer().committed(|member| member.commit_upto(&partition, next)).await
     }
 
     /// Goes on elsewhere in a partition that this member has; the next commit tells the group. Returns the offset.
@@ -184,6 +205,34 @@ impl GroupConsumer {
         self.rest.retain(|record| (&*record.topic, record.partition) != (topic, partition));
         self.change(|member| member.seek((Arc::from(topic), partition), offset));
         Ok(offset)
+    }
+
+    /// Gives out no more records of a partition until [`GroupConsumer::resume`]. The member keeps it and its place in it, and others go
+    /// on. That also holds for a partition that it gets later, or again.
+    pub fn pause(&mut self, topic: &str, partition: PartitionIndex) {
+        let left = self.rest.front().filter(|next| (&*next.topic, next.partition) == (topic, partition));
+        let left = left.map(|next| next.offset);
+        if left.is_some() {
+            self.rest.clear();
+        }
+        self.set_paused(topic, partition, true, left);
+    }
+
+    /// Goes on with a partition that was paused.
+    pub fn resume(&mut self, topic: &str, partition: PartitionIndex) {
+        self.set_paused(topic, partition, false, None);
+    }
+
+    /// The partitions that are paused, whether or not this member has them now.
+    pub fn paused(&self) -> Vec<Partition> {
+        let state = self.client.shared().lock();
+        state
+            .members
+            .get(&self.consumer.key())
+            .into_iter()
+            .flat_map(|it| it.member.paused())
+            .cloned()
+            .collect()
     }
 
     /// The partitions that this member has now.
@@ -205,38 +254,34 @@ impl GroupConsumer {
         Some(Position { offset: next.map_or(position.offset, |next| next.offset), ..position })
     }
 
-    /// Commits what was given out, unless that is done by hand, and leaves the group: others get the partitions at once. A member
-    /// with an id of its own only ends, and has its partitions back if it returns in time.
-    ///
-    /// # Errors
-    /// When the client was closed first.
-    pub async fn leave(self) -> Result<(), ClientError> {
-        self.change(|member| {
-            member.come_back();
-        });
-        self.abandon().await
-    }
-
-    /// The same, but what was given out last counts as not done: others read it again.
-    ///
-    /// # Errors
-    /// When the client was closed first.
-    pub async fn abandon(self) -> Result<(), ClientError> {
-        self.change(Member::leave);
-        let key = self.consumer.key();
-        let over = self.client.shared().wait_for(|state| match state.members.get(&key) {
-            _ if matches!(state.phase, Phase::Closed) => Some(Err(ClientError::Closed)),
-            Some(attendance) if !attendance.member.is_over() => None,
-            _ => Some(Ok(())),
-        });
-        over.await
-    }
-
     /// What a transaction commits for all that was given out so far.
-    pub(super) fn offsets_for_transaction(&self) -> Result<CommitOffsetsRequest, ClientError> {
-        let mut state = self.client.shared().lock();
-        let attendance = state.members.get_mut(&self.consumer.key()).ok_or(ClientError::Closed)?;
-        attendance.member.offsets_for_transaction()
+    pub(super) async fn offsets_for_transaction(&self) -> Result<CommitOffsetsRequest, ClientError> {
+        let shared = self.client.shared();
+        // Only its first transaction can meet a rebalance in which it reads on.
+        let offsets = shared.wait_for(|state| {
+            let Some(Attendance { member, .. }) = state.members.get_mut(&self.consumer.key()) else {
+                return Some(Err(ClientError::Closed));
+            };
+            member.use_transactions();
+            (!member.is_keeping() || member.is_over()).then(|| member.offsets_for_transaction())
+        });
+        let timed_out =
+            |_| ClientError::TimedOut { waited_for: "the end of the group's rebalance".to_owned() };
+        tokio::time::timeout(shared.request_timeout, offsets).await.map_err(timed_out)?
+    }
+
+    /// What was `left` of a batch from that offset on is fetched again.
+    fn set_paused(&self, topic: &str, index: PartitionIndex, is_paused: bool, left: Option<Offset>) {
+        let key = self.consumer.key();
+        self.client.shared().command(|State { core, members, .. }, _| {
+            let member = &mut members.get_mut(&key)?.member;
+            member.set_paused((Arc::from(topic), index), is_paused);
+            let partition = core.partition(topic, index).filter(|&it| core.position(key, it).is_some())?;
+            core.set_paused(key, partition, is_paused);
+            let left = left.filter(|_| member.holds_what_is_left())?;
+            let known = core.topic(topic).ok()??;
+            core.assign(key, &known, index, left).ok()
+        });
     }
 
     /// The program asks for more. What is left of a batch that it has begun is still its own, unless the group has gone on.
@@ -261,90 +306,27 @@ impl GroupConsumer {
         let shared = self.client.shared();
         let State { core, members, .. } = &mut *shared.lock();
         let Some(attendance) = members.get_mut(&self.consumer.key()) else { return };
-        let behind_batch = || {
-            let place = core.partition(&record.topic, record.partition)?;
-            core.position(self.consumer.key(), place).map(|position| position.offset)
-        };
-        let next = if self.rest.is_empty() { behind_batch() } else { None };
-        let partition = (Arc::clone(&record.topic), record.partition);
-        attendance.member.give(shared.now(), &partition, next.unwrap_or(record.offset.plus(1)));
+        let next = behind(core, self.consumer.key(), record, self.rest.is_empty());
+        attendance.member.give(shared.now(), &(Arc::clone(&record.topic), record.partition), next);
     }
 
     /// What there is to be given out.
     fn look(&self, state: &mut State) -> Option<Result<Fetched, ClientError>> {
-        let State { core, phase, members, .. } = state;
         let (key, shared) = (self.consumer.key(), self.client.shared());
-        let attendance = members.get_mut(&key).filter(|_| !matches!(phase, Phase::Closed));
-        let Some(Attendance { member, bell, has_lost, .. }) = attendance else {
-            return Some(Err(ClientError::Closed));
+        let (core, attendance) = match attendance_of(state, key) {
+            Ok(found) => found,
+            Err(error) => return Some(Err(error)),
         };
-        if let Some(failure) = member.failure() {
-            return Some(Err(failure.clone()));
-        }
-        while member.is_reading() {
-            let fetched = core.poll_fetched(key);
-            while let Some((partition, offsets)) = core.poll_skipped(key) {
-                member.skip(&partition, offsets);
-            }
-            if core.take_room(key) {
-                shared.work.notify_one();
-            }
-            match fetched? {
-                Fetched::Failed { topic, partition, error }
-                    if error.code() == ErrorCode::OffsetOutOfRange =>
-                {
-                    // Its records are gone, or were lost: its place is looked for again.
-                    member.go_astray((topic, partition));
-                    bell.notify_one();
-                }
-                fetched => {
-                    if let Fetched::Failed { topic, partition, error } = &fetched
-                        && error.code() == ErrorCode::UnknownTopicOrPartition
-                    {
-                        member.miss_topic(shared.now(), &(Arc::clone(topic), *partition));
-                        bell.notify_one();
-                    }
-                    if let Fetched::Records { records, .. } = &fetched
-                        && let Some(last) = records.last()
-                    {
-                        let place = core.partition(&last.topic, last.partition);
-                        let position = place.and_then(|place| core.position(key, place));
-                        let next = position.map_or(last.offset.plus(1), |position| position.offset);
-                        member.give(shared.now(), &(Arc::clone(&last.topic), last.partition), next);
-                        // What was lost while the program waited is behind it; these can be committed.
-                        *has_lost = false;
-                    }
-                    return Some(Ok(fetched));
-                }
-            }
-        }
-        None
-    }
-
-    async fn committed(
-        &self,
-        change: impl FnOnce(&mut Member) -> Result<(), ClientError>,
-    ) -> Result<(), ClientError> {
-        let shared = self.client.shared();
-        let (sender, receiver) = oneshot::channel();
+        let fetched = attendance.poll_fetched(shared, core, key, Member::skip)?;
+        if let Fetched::Records { records, .. } = &fetched
+            && let Some(last) = records.last()
         {
-            let mut state = shared.lock();
-            let attendance = state.members.get_mut(&self.consumer.key()).ok_or(ClientError::Closed)?;
-            if core::mem::take(&mut attendance.has_lost) {
-                let group = attendance.member.group().to_owned();
-                return Err(ClientError::Group { group, code: GroupErrorCode::StaleGeneration });
-            }
-            change(&mut attendance.member)?;
-            if !attendance.member.can_commit() {
-                // Whatever was said to be done is committed since its partitions went back.
-                return Ok(());
-            }
-            attendance.commits.push(sender);
-            attendance.bell.notify_one();
+            let next = behind(core, key, last, true);
+            attendance.member.give(shared.now(), &(Arc::clone(&last.topic), last.partition), next);
+            // What was lost while the program waited is behind it; these can be committed.
+            attendance.has_lost = false;
         }
-        let waited = tokio::time::timeout(shared.request_timeout, receiver).await;
-        let timed_out = || ClientError::TimedOut { waited_for: "a commit of offsets".to_owned() };
-        waited.map_err(|_| timed_out())?.unwrap_or(Err(ClientError::Closed))
+        Some(Ok(fetched))
     }
 
     fn change(&self, change: impl FnOnce(&mut Member)) {
@@ -352,6 +334,62 @@ impl GroupConsumer {
             change(&mut attendance.member);
             attendance.bell.notify_one();
         }
+    }
+}
+
+/// A member that may give out records.
+fn attendance_of(
+    state: &mut State,
+    key: ConsumerKey,
+) -> Result<(&mut ClientCore, &mut Attendance), ClientError> {
+    let State { core, phase, members, .. } = state;
+    let attendance =
+        members.get_mut(&key).filter(|_| !matches!(phase, Phase::Closed)).ok_or(ClientError::Closed)?;
+    match attendance.member.failure() {
+        Some(failure) => Err(failure.clone()),
+        None => Ok((core, attendance)),
+    }
+}
+
+/// The offset behind a record, or behind its batch where it `is_last` of that.
+fn behind(core: &ClientCore, key: ConsumerKey, record: &Record, is_last: bool) -> Offset {
+    let behind_batch = || core.position(key, core.partition(&record.topic, record.partition)?);
+    is_last.then(behind_batch).flatten().map_or(record.offset.plus(1), |position| position.offset)
+}
+
+impl Attendance {
+    /// The next batch, or a partition that is read no further. The member hears of offsets without records by `skip`.
+    fn poll_fetched(
+        &mut self,
+        shared: &Shared,
+        core: &mut ClientCore,
+        key: ConsumerKey,
+        skip: fn(&mut Member, &Partition, core::ops::Range<Offset>),
+    ) -> Option<Fetched> {
+        let Self { member, bell, .. } = self;
+        while member.is_reading() {
+            let fetched = core.poll_fetched(key);
+            while let Some((partition, offsets)) = core.poll_skipped(key) {
+                skip(member, &partition, offsets);
+            }
+            if core.take_room(key) {
+                shared.work.notify_one();
+            }
+            let Some(Fetched::Failed { topic, partition, error }) = &fetched else { return fetched };
+            let partition = (Arc::clone(topic), *partition);
+            bell.notify_one();
+            match error.code() {
+                ErrorCode::OffsetOutOfRange => {
+                    // Its records are gone, or were lost: its place is looked for again.
+                    member.go_astray(partition);
+                    continue;
+                }
+                ErrorCode::UnknownTopicOrPartition => member.miss_topic(shared.now(), &partition),
+                _ => member.note_failure(),
+            }
+            return fetched;
+        }
+        None
     }
 }
 

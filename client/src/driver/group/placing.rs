@@ -47,12 +47,13 @@ pub(super) fn begin(
 ) {
     let State { core, members, .. } = state;
     let Some(attendance) = members.get_mut(&reader) else { return };
-    let begun = found.and_then(|found| assign(core, reader, attendance, found).map_err(passing));
+    let begun = found.and_then(|found| assign(core, now, reader, attendance, found).map_err(passing));
     attendance.member.handle_begun(now, begun);
 }
 
 fn assign(
     core: &mut ClientCore,
+    now: Duration,
     reader: ConsumerKey,
     attendance: &mut Attendance,
     found: Found,
@@ -66,9 +67,19 @@ fn assign(
         topic.partition(*index)?;
         known.push(topic);
     }
-    for (topic, Begun { partition: (_, index), offset, .. }) in known.iter().zip(&begun) {
-        core.assign(reader, topic, *index, *offset)?;
+    for (topic, Begun { partition, offset, .. }) in known.iter().zip(&begun) {
+        core.assign(reader, topic, partition.1, *offset)?;
+        core.set_paused(
+            reader,
+            topic.partition(partition.1)?,
+            attendance.member.paused().contains(partition),
+        );
     }
+    // What it still gives back of a former topic of the same name is not to be committed for this one.
+    let is_former =
+        |(name, _): &&Partition| topics.get(name).is_some_and(|id| attendance.topics.get(name) != Some(id));
+    let former: Vec<Partition> = attendance.member.going().filter(is_former).cloned().collect();
+    former.iter().for_each(|partition| attendance.member.miss_topic(now, partition));
     attendance.topics.extend(topics);
     Ok(begun)
 }

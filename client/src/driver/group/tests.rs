@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmain_wire::native::groups::{JoinGroupResponse, SyncGroupResponse};
+use ringmain_wire::native::groups::{GroupErrorCode, JoinGroupResponse, SyncGroupResponse};
 use tokio::time::timeout;
 
 use super::*;
@@ -40,7 +40,15 @@ async fn member(client: &Client) -> GroupConsumer {
         is_abandoned: false,
     };
     client.shared().lock().members.insert(consumer.key(), attendance);
-    GroupConsumer { client: client.clone(), consumer, rest: VecDeque::new(), high_watermark: Offset::ZERO }
+    let attending = tokio::spawn(async {}).abort_handle();
+    GroupConsumer {
+        client: client.clone(),
+        consumer,
+        rest: VecDeque::new(),
+        high_watermark: Offset::ZERO,
+        untold: None,
+        attending,
+    }
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ impl<'a> Transaction<'a> {
     /// [`ClientError::Group`] when the group has rebalanced since the member gave out records whose offsets are in no transaction: others
     /// read them again. Else what the broker answered.
     pub async fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
-        match consumer.offsets_for_transaction() {
+        match consumer.offsets_for_transaction().await {
             Ok(commit) => self.add_offsets(commit).await,
             Err(error) => self.note(Err(error)),
         }

@@ -2,8 +2,14 @@
 //!
 //! It wants one thing done at a time: [`Member::poll_task`] says what, and the `handle_*` method of its name takes what came of it.
 //!
-//! Reading order: this file (what it knows, and what the program tells it), `task` (what is next), `outcome` (what that leads to).
+//! Reading order: this file (what it knows, and what the program tells it), `task` (what is next), `outcome` (what that leads to),
+//! `handover` (rebalances in which it reads on), `aside` (what it does while it waits for others), `lending` (records that are worked on
+//! at the same time), `farewell` (how it goes in time).
 
+mod aside;
+mod farewell;
+mod handover;
+mod lending;
 mod outcome;
 mod task;
 
@@ -17,6 +23,11 @@ use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupAssignment, GroupErrorCode, JoinedGroupMember,
 };
 
+pub(crate) use self::aside::Aside;
+use self::farewell::Farewell;
+pub use self::farewell::LeaveError;
+use self::handover::Handover;
+use self::lending::Lending;
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
 use super::places::{Begun, Partition, Places};
@@ -31,8 +42,11 @@ pub(crate) struct Terms {
     pub(crate) commit_every: Option<Duration>,
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
+    /// It knows only those ways to share out in which everybody gives everything back first.
+    pub(crate) is_eager: bool,
 }
 
+/// In the first four it may still have partitions of the generation before.
 #[derive(Debug)]
 enum Phase {
     Joining,
@@ -41,7 +55,7 @@ enum Phase {
     Syncing(Vec<GroupAssignment>),
     Beginning(Vec<Partition>),
     Reading,
-    /// Partitions go back, once nobody works on their records any more; at once if they are lost.
+    /// All partitions go back, once nobody works on their records any more; at once if they are lost.
     Ending {
         is_lost: bool,
     },
@@ -96,10 +110,12 @@ pub(crate) struct Member {
     jitter: Jitter,
     /// Since when the program works on records that it was given.
     busy_since: Option<Duration>,
-    /// It has had its partitions ever since records were given out last.
-    holds_given: bool,
+    /// The partition of which records were given out last, if it has had that ever since.
+    given_last: Option<Partition>,
+    lending: Lending,
+    handover: Handover,
     wants_commit: bool,
-    is_leaving: bool,
+    farewell: Option<Farewell>,
     reason: Option<String>,
     failure: Option<ClientError>,
 }
@@ -107,13 +123,22 @@ pub(crate) struct Member {
 // Getters.
 impl Member {
     /// Whether records may be given out.
-    pub(crate) const fn is_reading(&self) -> bool {
-        matches!(self.phase, Phase::Reading)
+    pub(crate) fn is_reading(&self) -> bool {
+        match self.phase {
+            Phase::Reading => true,
+            Phase::Beginning(_) => !self.places.is_empty(),
+            _ => self.is_keeping(),
+        }
     }
 
     /// Whether what is left of the records given out last may be given out, too.
-    pub(crate) const fn holds_what_is_left(&self) -> bool {
-        self.holds_given && self.is_reading()
+    pub(crate) fn holds_what_is_left(&self) -> bool {
+        self.given_last.as_ref().is_some_and(|partition| self.reads(partition))
+    }
+
+    /// Whether it has its share, and has not begun to read what is new in it.
+    pub(crate) const fn is_beginning(&self) -> bool {
+        matches!(self.phase, Phase::Beginning(_))
     }
 
     /// Why it ended, if nobody told it to.
@@ -130,9 +155,11 @@ impl Member {
         matches!((&self.phase, &self.shared), (Phase::Reading, Some((_, None))))
     }
 
-    /// The partitions that it has.
+    /// The partitions that it has, without those that it is giving back.
     pub(crate) fn partitions(&self) -> Vec<Partition> {
-        self.places.partitions()
+        let mut partitions = self.places.partitions();
+        partitions.retain(|partition| !self.handover.gives_back(partition));
+        partitions
     }
 
     /// Those that the group has given it, and that it does not read yet.
@@ -144,21 +171,17 @@ impl Member {
     }
 
     /// Whether it has partitions whose offsets can be committed.
-    pub(crate) const fn can_commit(&self) -> bool {
-        matches!(self.phase, Phase::Reading | Phase::Ending { .. } | Phase::Committing)
+    pub(crate) fn can_commit(&self) -> bool {
+        matches!(self.phase, Phase::Reading | Phase::Ending { .. } | Phase::Committing) || self.is_reading()
     }
 
     pub(crate) const fn is_leaving(&self) -> bool {
-        self.is_leaving
+        self.farewell.is_some()
     }
 
     /// What whoever commits is told when others read on already.
     pub(crate) fn lost(&self) -> ClientError {
         self.refusal(GroupErrorCode::StaleGeneration)
-    }
-
-    pub(crate) fn group(&self) -> &str {
-        &self.group
     }
 }
 
@@ -181,9 +204,11 @@ impl Member {
             times: Times::default(),
             jitter: Jitter::new(seed),
             busy_since: None,
-            holds_given: false,
+            given_last: None,
+            lending: Lending::default(),
+            handover: Handover::default(),
             wants_commit: false,
-            is_leaving: false,
+            farewell: None,
             reason: None,
             failure: None,
         }
@@ -194,14 +219,13 @@ impl Member {
         if self.terms.commit_every.is_some() {
             self.places.finish();
         }
-        self.busy_since = None;
-        matches!(self.phase, Phase::Ending { .. } | Phase::Resting)
+        self.end_work() || matches!(self.phase, Phase::Ending { .. } | Phase::Resting)
     }
 
     /// Records were given out.
     pub(crate) fn give(&mut self, now: Duration, partition: &Partition, next: Offset) {
         self.places.give(partition, next);
-        self.holds_given = true;
+        self.note_given_last(partition);
         self.work_on(now);
     }
 
@@ -247,7 +271,12 @@ impl Member {
     /// All that was given out is done, and to be committed.
     pub(crate) fn commit(&mut self) {
         self.places.finish();
-        self.busy_since = None;
+        self.end_work();
+        self.commit_done();
+    }
+
+    /// What is done is to be committed.
+    pub(crate) fn commit_done(&mut self) {
         self.wants_commit = true;
     }
 
@@ -263,17 +292,12 @@ impl Member {
         Ok(())
     }
 
-    /// It is to go.
-    pub(crate) fn leave(&mut self) {
-        self.busy_since = None;
-        self.is_leaving = true;
-    }
-
     /// It can go no further.
     pub(crate) fn fail(&mut self, error: ClientError) {
         self.failure.get_or_insert(error);
         self.phase = match self.phase {
             Phase::Beginning(_) | Phase::Reading | Phase::Ending { .. } => Phase::Ending { is_lost: true },
+            _ if self.is_keeping() => Phase::Ending { is_lost: true },
             _ => Phase::Over,
         };
     }
@@ -285,6 +309,18 @@ impl Member {
         if !self.is_over() {
             self.failure.get_or_insert(error);
             self.phase = Phase::Over;
+        }
+    }
+
+    /// The program has no records in hand but those that it was lent. Whether partitions waited for that.
+    fn end_work(&mut self) -> bool {
+        self.busy_since = None;
+        core::mem::take(&mut self.handover.awaits_program)
+    }
+
+    fn note_given_last(&mut self, partition: &Partition) {
+        if self.given_last.as_ref() != Some(partition) {
+            self.given_last = self.places.has(partition).then(|| partition.clone());
         }
     }
 

@@ -17,6 +17,8 @@ use crate::error::{ClientError, Fault};
 
 /// Longest time between two signs of life.
 const HEARTBEAT_EVERY_MAX: Duration = Duration::from_secs(3);
+/// The same behind a cooperative rebalance, for as long as the former: a second one often follows, and waits for everybody.
+const HEARTBEAT_SOON: Duration = Duration::from_millis(300);
 /// How often the leader looks whether topics have other partitions than those it has shared out.
 const COUNTED_EVERY: Duration = Duration::from_secs(5);
 /// The same while one of them is known to be gone, or partitions of this member are not known here. Other nodes hear of it meanwhile,
@@ -29,6 +31,7 @@ const LAST_COMMITS_MAX: u32 = 5;
 
 impl Member {
     pub(crate) fn handle_joined(&mut self, now: Duration, joined: Result<JoinGroupResponse, ClientError>) {
+        self.end_aside();
         let Some(joined) = self.answered(now, joined) else { return };
         if joined.error == GroupErrorCode::MemberIdRequired.number() {
             self.id = joined.member;
@@ -44,6 +47,8 @@ impl Member {
         };
         self.reason = None;
         self.generation = joined.generation;
+        self.handover.is_cooperative = assignor == Assignor::Cooperative;
+        self.times.heard_at = now;
         let leads = joined.leader == joined.member;
         self.id = joined.member;
         let read = |member: &JoinedGroupMember| {
@@ -69,7 +74,11 @@ impl Member {
         match &self.phase {
             Phase::Counting(members, assignor) => {
                 let partitions = counted.iter().map(|(topic, &(_, partitions))| (topic.clone(), partitions));
-                self.phase = Phase::Syncing(assignor.assign(members, &partitions.collect()));
+                let (assignments, withholds) = assignor.assign(members, &partitions.collect());
+                self.phase = Phase::Syncing(assignments);
+                if withholds {
+                    self.handover.look_after_withheld(now);
+                }
             }
             Phase::Reading if known.as_ref().is_some_and(|known| *known != counted) => {
                 self.reason = Some("its topics have other partitions than before".to_owned());
@@ -84,6 +93,7 @@ impl Member {
     /// A partition that it read is there no more: its topic was deleted, and another one may have its name.
     pub(crate) fn miss_topic(&mut self, now: Duration, partition: &Partition) {
         self.places.lose(partition);
+        self.begin_anew_soon(now, partition);
         self.lacks_topic = true;
         self.times.count_at = self.times.count_at.min(now + SOUGHT_EVERY);
     }
@@ -92,7 +102,9 @@ impl Member {
         self.times.count_at = now + if self.lacks_topic { SOUGHT_EVERY } else { COUNTED_EVERY };
     }
 
+    /// What it [gives back](Member::going) is to be fetched no further from this moment on.
     pub(crate) fn handle_synced(&mut self, now: Duration, synced: Result<SyncGroupResponse, ClientError>) {
+        self.end_aside();
         let Some(synced) = self.answered(now, synced) else { return };
         if synced.error != 0 {
             return self.start_over(now, synced.error);
@@ -105,10 +117,16 @@ impl Member {
             let topic: Arc<str> = topic.into();
             partitions.into_iter().map(move |partition| (Arc::clone(&topic), partition))
         });
-        self.hear(now);
         self.times.synced_at = now;
-        self.times.commit_at = now.saturating_add(self.terms.commit_every.unwrap_or(Duration::MAX));
-        self.phase = Phase::Beginning(partitions.collect());
+        self.hear(now);
+        if self.places.is_empty() {
+            self.times.commit_at = now.saturating_add(self.terms.commit_every.unwrap_or(Duration::MAX));
+        }
+        if !self.is_leaving() {
+            // The group has gone on: that is of no more concern when this member leaves.
+            self.places.take_forfeited();
+        }
+        self.phase = Phase::Beginning(self.take_share(now, partitions.collect()));
     }
 
     /// Whether it begins with all of its partitions or with none. After a while it goes without those that nobody leads, as where the only
@@ -145,12 +163,12 @@ impl Member {
         match code {
             Some(GroupErrorCode::Rebalancing) => {
                 self.hear(now);
-                self.phase = Phase::Ending { is_lost: false };
+                self.follow_rebalance(now);
             }
             Some(code) if is_passing(code) => {
                 self.times.heartbeat_at = now + self.jitter.delay(self.times.attempts);
                 self.times.attempts += 1;
-                if now >= self.times.heard_at.saturating_add(self.terms.session_timeout) {
+                if self.is_unheard(now) {
                     self.phase = Phase::Ending { is_lost: true };
                 }
             }
@@ -183,13 +201,13 @@ impl Member {
                     matches!(error, ClientError::Group { code: GroupErrorCode::Rebalancing, .. });
                 if !is_last && is_rebalancing {
                     self.wants_commit = true;
-                    self.phase = Phase::Ending { is_lost: false };
+                    self.follow_rebalance(now);
                     self.back_off(now);
                     return None;
                 }
-                // Others have the partitions by then.
-                let is_late = now >= self.times.heard_at.saturating_add(self.terms.session_timeout);
-                let is_in_vain = is_rebalancing || is_late || self.times.attempts >= LAST_COMMITS_MAX;
+                let is_enough =
+                    self.commits_until().map_or(self.times.attempts >= LAST_COMMITS_MAX, |end| now >= end);
+                let is_in_vain = is_rebalancing || self.is_unheard(now) || is_enough;
                 if !is_last || !is_in_vain {
                     self.wants_commit = true;
                     self.back_off(now);
@@ -204,9 +222,11 @@ impl Member {
                 {
                     self.lose(*code);
                 }
+                self.drop_yielded(now, true);
                 Err(error)
             }
         };
+        self.note_farewell(told.as_ref().err());
         // More may be done since this was asked for.
         if is_last && (told.is_err() || !self.places.is_behind()) {
             self.go_on();
@@ -238,9 +258,16 @@ impl Member {
     }
 
     /// It has left, or nobody knows.
-    pub(crate) fn handle_left(&mut self) {
+    pub(crate) fn handle_left(&mut self, now: Duration, error: Option<ClientError>) {
+        let may_pass = error.as_ref().is_some_and(|error| error.fault() == Fault::Retriable);
+        if may_pass && self.commits_until().is_some_and(|end| now < end) {
+            return self.back_off(now);
+        }
+        // A group that is there no more has no members.
+        let is_gone = matches!(error, Some(ClientError::Group { code, .. }) if is_end_of_membership(code));
+        self.note_farewell(error.as_ref().filter(|_| !is_gone));
         self.id.clear();
-        self.phase = if self.is_leaving { Phase::Over } else { Phase::Resting };
+        self.phase = if self.is_leaving() { Phase::Over } else { Phase::Resting };
     }
 
     /// Behind a generation: whatever comes next.
@@ -250,14 +277,15 @@ impl Member {
         self.unheard_of.clear();
         self.shared = None;
         self.lacks_topic = false;
-        self.holds_given = false;
+        self.given_last = None;
+        self.handover.clear();
         self.wants_commit = false;
         self.times.attempts = 0;
         self.phase = if self.failure.is_some() {
             Phase::Over
-        } else if self.is_leaving {
+        } else if self.is_leaving() {
             self.last_phase()
-        } else if self.busy_since.is_none() {
+        } else if !self.is_held_up() {
             Phase::Joining
         } else if self.id.is_empty() || self.terms.instance.is_some() {
             Phase::Resting
@@ -266,14 +294,16 @@ impl Member {
         };
     }
 
-    fn hear(&mut self, now: Duration) {
+    pub(super) fn hear(&mut self, now: Duration) {
         self.times.heard_at = now;
         self.times.attempts = 0;
-        self.times.heartbeat_at = now + HEARTBEAT_EVERY_MAX.min(self.terms.session_timeout / 3);
+        let is_unsettled = self.handover.is_cooperative && now < self.times.synced_at + HEARTBEAT_EVERY_MAX;
+        let every = if is_unsettled { HEARTBEAT_SOON } else { HEARTBEAT_EVERY_MAX };
+        self.times.heartbeat_at = now + every.min(self.terms.session_timeout / 3);
     }
 
     /// The group does not know this member, or has gone on without it.
-    fn lose(&mut self, code: GroupErrorCode) {
+    pub(super) fn lose(&mut self, code: GroupErrorCode) {
         if code == GroupErrorCode::UnknownMember {
             self.id.clear();
         }
@@ -291,6 +321,11 @@ impl Member {
     fn start_over(&mut self, now: Duration, number: u16) {
         self.phase = Phase::Joining;
         match GroupErrorCode::from_number(number) {
+            Some(code @ (GroupErrorCode::UnknownMember | GroupErrorCode::StaleGeneration))
+                if self.is_keeping() =>
+            {
+                return self.lose(code);
+            }
             Some(GroupErrorCode::UnknownMember) => self.id.clear(),
             Some(GroupErrorCode::StaleGeneration | GroupErrorCode::Rebalancing) => {}
             Some(code) if is_passing(code) => {}
@@ -321,7 +356,7 @@ const UNKNOWN_ERROR: ClientError =
     ClientError::Protocol { violation: "an error about groups that this client does not know" };
 
 /// Whether the same request may succeed soon.
-const fn is_passing(code: GroupErrorCode) -> bool {
+pub(super) const fn is_passing(code: GroupErrorCode) -> bool {
     matches!(code, GroupErrorCode::Loading | GroupErrorCode::Unavailable | GroupErrorCode::NotCoordinator)
 }
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use ringmain_wire::consumer_protocol::{PROTOCOL_TYPE, encode_subscription};
+use ringmain_wire::consumer_protocol::PROTOCOL_TYPE;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupCaller, GroupHeartbeatRequest, GroupProtocol, JoinGroupRequest,
@@ -25,7 +25,9 @@ pub(crate) enum Task {
     Begin(Vec<(Partition, Option<Offset>)>),
     Heartbeat(GroupHeartbeatRequest),
     Commit(CommitOffsetsRequest),
-    /// To be read no further.
+    /// These go back, and nobody works on their records any more. It reads on in the others.
+    Yield(Vec<Partition>),
+    /// All are to be read no further.
     Release {
         partitions: Vec<Partition>,
         /// Others may read them already.
@@ -39,8 +41,14 @@ pub(crate) enum Task {
 
 impl Member {
     pub(crate) fn poll_task(&mut self, now: Duration) -> Task {
-        if self.is_leaving {
+        if self.is_leaving() {
             self.turn_to_leave();
+        }
+        if self.is_keeping() && self.is_overdue(now) {
+            return self.rest();
+        }
+        if self.is_keeping() && self.is_unheard(now) {
+            self.phase = Phase::Ending { is_lost: true };
         }
         let is_over = matches!(self.phase, Phase::Over);
         if now < self.times.retry_at && !is_over {
@@ -63,23 +71,23 @@ impl Member {
                 Task::Begin(partitions.iter().map(|partition| (partition.clone(), None)).collect())
             }
             Phase::Reading => self.read_on(now),
-            Phase::Ending { is_lost: false } if self.busy_since.is_some() => {
-                match self.rebalance_deadline() {
-                    Some(end) if now >= end => self.rest(),
-                    // It says how far it is before it is done with all, and waits until that is committed.
-                    _ if core::mem::take(&mut self.wants_commit) => self.commit_request(),
-                    end => Task::Wait(end.map(|end| end.min(self.times.heartbeat_at))),
+            Phase::Ending { is_lost: false } if self.busy_since.is_some() || self.awaits_loans(now) => {
+                if self.is_overdue(now) {
+                    return self.rest();
                 }
+                // It says how far it is before it is done with all, and waits until that is committed.
+                if self.poll_commit(now) {
+                    return Task::Commit(self.commit_request());
+                }
+                Task::Wait(self.next_time(now))
             }
-            Phase::Ending { is_lost } => {
-                Task::Release { partitions: self.places.partitions(), is_lost: *is_lost }
-            }
-            Phase::Committing => self.commit_request(),
+            Phase::Ending { is_lost } => Task::Release { partitions: self.unyielded(), is_lost: *is_lost },
+            Phase::Committing => Task::Commit(self.commit_request()),
             Phase::Leaving => Task::Leave(LeaveGroupRequest {
                 group: self.group.clone(),
                 members: vec![LeavingGroupMember { member: self.id.clone(), instance: None }],
             }),
-            Phase::Resting if self.busy_since.is_some() => Task::Wait(None),
+            Phase::Resting if self.is_held_up() => Task::Wait(None),
             Phase::Resting => {
                 self.phase = Phase::Joining;
                 Task::Join(self.join_request())
@@ -89,9 +97,11 @@ impl Member {
     }
 
     fn read_on(&mut self, now: Duration) -> Task {
-        let rebalance_deadline = self.rebalance_deadline();
-        if rebalance_deadline.is_some_and(|end| now >= end) {
+        if self.is_overdue(now) {
             return self.rest();
+        }
+        if let Some(task) = self.poll_handover(now) {
+            return task;
         }
         if !self.astray.is_empty() {
             self.sought = self.astray.len();
@@ -105,14 +115,8 @@ impl Member {
         if look_at.is_some_and(|at| now >= at) {
             return Task::Begin(self.unheard_of.iter().map(|partition| (partition.clone(), None)).collect());
         }
-        let commit_every = self.terms.commit_every.filter(|_| now >= self.times.commit_at);
-        if let Some(every) = commit_every {
-            self.times.commit_at = now + every;
-            self.wants_commit |= self.places.is_behind();
-        }
-        // Whoever asks for more from now on is served by the next one.
-        if core::mem::take(&mut self.wants_commit) {
-            return self.commit_request();
+        if self.poll_commit(now) {
+            return Task::Commit(self.commit_request());
         }
         let count_at = self.shared.as_ref().map(|_| self.times.count_at);
         if let Some((topics, _)) = &self.shared
@@ -120,9 +124,25 @@ impl Member {
         {
             return Task::Count(topics.clone());
         }
+        Task::Wait(
+            [self.next_time(now), look_at, count_at, self.handover.join_at].into_iter().flatten().min(),
+        )
+    }
+
+    /// Whether it is to commit now. Whoever asks for more from now on is served by the next one.
+    pub(super) fn poll_commit(&mut self, now: Duration) -> bool {
+        if let Some(every) = self.terms.commit_every.filter(|_| now >= self.times.commit_at) {
+            self.times.commit_at = now.saturating_add(every);
+            self.wants_commit |= self.places.is_behind();
+        }
+        core::mem::take(&mut self.wants_commit)
+    }
+
+    /// When time alone changes something for a member that has partitions.
+    pub(super) fn next_time(&self, now: Duration) -> Option<Duration> {
         let commit_at = self.terms.commit_every.map(|_| self.times.commit_at);
-        let times = [Some(self.times.heartbeat_at), look_at, count_at, commit_at, rebalance_deadline];
-        Task::Wait(times.into_iter().flatten().min())
+        let times = [commit_at, self.rebalance_deadline(), self.handover.together_until, self.loans_until()];
+        times.into_iter().flatten().filter(|&at| at > now).chain([self.times.heartbeat_at]).min()
     }
 
     /// Others read on while the program works; it hears of that when it comes back.
@@ -131,11 +151,16 @@ impl Member {
             group = self.group,
             "the program took longer for its records than the rebalance timeout: the group gives its partitions to others"
         );
+        self.lending.is_stuck = self.lending.out > 0;
         self.phase = Phase::Ending { is_lost: true };
-        Task::Release { partitions: self.places.partitions(), is_lost: true }
+        Task::Release { partitions: self.unyielded(), is_lost: true }
     }
 
-    fn turn_to_leave(&mut self) {
+    pub(super) fn turn_to_leave(&mut self) {
+        if self.is_keeping() {
+            // The group may be in its next generation by now, and take commits only from who has heard of that.
+            return self.give_back(self.partitions());
+        }
         self.phase = match core::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Joining | Phase::Counting(..) | Phase::Syncing(_) | Phase::Resting => self.last_phase(),
             Phase::Beginning(_) | Phase::Reading => Phase::Ending { is_lost: false },
@@ -149,7 +174,18 @@ impl Member {
     }
 
     fn rebalance_deadline(&self) -> Option<Duration> {
-        self.busy_since.map(|since| since.saturating_add(self.terms.rebalance_timeout))
+        let since = self.busy_since.into_iter().chain(self.places.lent_since()).min();
+        since.map(|since| since.saturating_add(self.terms.rebalance_timeout))
+    }
+
+    /// Whether the program works on a record for longer than it may.
+    pub(super) fn is_overdue(&self, now: Duration) -> bool {
+        self.rebalance_deadline().is_some_and(|end| now >= end)
+    }
+
+    /// Whether the group may have given its partitions to others, because they have not heard of each other.
+    pub(super) fn is_unheard(&self, now: Duration) -> bool {
+        now >= self.times.heard_at.saturating_add(self.terms.session_timeout)
     }
 
     pub(super) fn caller(&self) -> GroupCaller {
@@ -161,9 +197,11 @@ impl Member {
         }
     }
 
-    fn join_request(&self) -> JoinGroupRequest {
+    pub(super) fn join_request(&mut self) -> JoinGroupRequest {
         let milliseconds = |span: Duration| u32::try_from(span.as_millis()).unwrap_or(u32::MAX);
-        let metadata = encode_subscription(self.topics.iter().map(String::as_str));
+        let metadata = self.claim();
+        let known =
+            Assignor::ALL.into_iter().filter(|&it| it != Assignor::Cooperative || !self.terms.is_eager);
         let protocol = |assignor: Assignor| GroupProtocol {
             name: assignor.name().to_owned(),
             metadata: metadata.clone(),
@@ -174,14 +212,14 @@ impl Member {
             instance: self.terms.instance.clone(),
             client: self.terms.client.clone(),
             protocol_type: PROTOCOL_TYPE.to_owned(),
-            protocols: Assignor::ALL.map(protocol).into(),
+            protocols: known.map(protocol).collect(),
             session_timeout_ms: milliseconds(self.terms.session_timeout),
             rebalance_timeout_ms: milliseconds(self.terms.rebalance_timeout),
             reason: self.reason.clone(),
         }
     }
 
-    fn commit_request(&self) -> Task {
-        Task::Commit(CommitOffsetsRequest { from: self.caller(), offsets: self.places.uncommitted() })
+    pub(super) fn commit_request(&self) -> CommitOffsetsRequest {
+        CommitOffsetsRequest { from: self.caller(), offsets: self.places.uncommitted() }
     }
 }

@@ -36,6 +36,7 @@ fn terms() -> Terms {
         commit_every: Some(5 * SECOND),
         session_timeout: 45 * SECOND,
         rebalance_timeout: 300 * SECOND,
+        is_eager: false,
     }
 }
 
@@ -334,7 +335,7 @@ fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_bac
     assert_eq!(desk.now, began + 20 * SECOND);
     desk.member.handle_released(&[]);
     assert!(matches!(desk.next(), Task::Leave(_)));
-    desk.member.handle_left();
+    desk.member.handle_left(desk.now, None);
     assert_eq!(desk.poll(), Task::Wait(None));
     assert!(desk.member.come_back());
     assert!(matches!(desk.next(), Task::Join(_)));
@@ -444,7 +445,7 @@ fn who_leaves_commits_first_and_who_keeps_its_id_only_ends() {
         desk.committed(&request, 0);
         if leaves {
             assert!(matches!(desk.next(), Task::Leave(_)));
-            desk.member.handle_left();
+            desk.member.handle_left(desk.now, None);
         }
         assert_eq!(desk.next(), Task::End);
         assert_eq!(desk.member.failure(), None);

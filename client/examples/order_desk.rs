@@ -1,0 +1,66 @@
+//! A service that takes orders for `worker`: a line `CUSTOMER ORDER` on port 7100 is answered when the order is on stable storage.
+//! First: `ringmain serve` and `ringmain topic create orders --partitions 12`. Its one argument is the brokers.
+
+use std::error::Error;
+use std::time::Duration;
+
+use ringmain_client::{
+    CircuitBreaker, Client, ClientConfig, ClientError, Delivered, ProduceRecord, Producer, ProducerConfig,
+};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+const LINE_BYTES_MAX: u64 = 4096;
+/// Further callers wait until one of these has its answer.
+const CALLERS_MAX: usize = 1000;
+
+/// Takes orders until `stop` is ready, and answers those that it has.
+pub(crate) async fn run(
+    brokers: &str,
+    listener: TcpListener,
+    stop: impl Future,
+) -> Result<(), Box<dyn Error>> {
+    let client = Client::connect(brokers, ClientConfig::default())
+        .await?
+        .with_circuit_breaker(CircuitBreaker::default());
+    // A caller would rather hear of a failure than wait for minutes.
+    let producer = client
+        .producer(ProducerConfig { delivery_timeout: Duration::from_secs(3), ..ProducerConfig::default() });
+    let (mut stop, mut callers) = (std::pin::pin!(stop), JoinSet::new());
+    loop {
+        tokio::select! {
+            _ = &mut stop => break,
+            Some(_) = callers.join_next() => {}
+            caller = listener.accept(), if callers.len() < CALLERS_MAX => drop(callers.spawn(serve(caller?.0, producer.clone()))),
+        }
+    }
+    tokio::time::timeout(Duration::from_secs(4), callers.join_all()).await?;
+    Ok(())
+}
+
+async fn serve(mut caller: TcpStream, producer: Producer) -> std::io::Result<()> {
+    let mut line = String::new();
+    let mut reader = BufReader::new((&mut caller).take(LINE_BYTES_MAX));
+    tokio::time::timeout(Duration::from_secs(3), reader.read_line(&mut line)).await??;
+    let answer = match line.strip_suffix('\n').and_then(|line| line.trim().split_once(' ')) {
+        None => format!("refused: an order is one line of up to {LINE_BYTES_MAX} bytes, CUSTOMER ORDER\n"),
+        Some((customer, order)) => match take(&producer, customer, order).await {
+            Ok(delivered) => format!("taken into partition {}\n", delivered.partition),
+            Err(error) => format!("failed: {error}\n"),
+        },
+    };
+    caller.write_all(answer.as_bytes()).await
+}
+
+/// The first `await` puts the order into the buffer, the second one waits for the broker. With the customer as the key, each customer's
+/// orders keep their order.
+async fn take(producer: &Producer, customer: &str, order: &str) -> Result<Delivered, ClientError> {
+    producer.send("orders", &ProduceRecord::new(order).key(customer)).await?.await
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let brokers = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7092".to_owned());
+    run(&brokers, TcpListener::bind("127.0.0.1:7100").await?, tokio::signal::ctrl_c()).await
+}

@@ -1,0 +1,141 @@
+//! Which record a pool of tasks begins next: those of one key one after the other, and of all that may begin the oldest.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::loans::Standing;
+use super::places::Partition;
+
+/// Records of one partition with the same key. One without a key is a line of its own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Line {
+    pub(crate) partition: Partition,
+    pub(crate) key: Option<Bytes>,
+}
+
+/// Records that wait for their turn, numbered as they came. Its owner limits how many.
+#[derive(Debug)]
+pub(crate) struct Lines<T> {
+    number_next: u64,
+    /// The first ones of lines of which none is worked on.
+    ready: BTreeMap<u64, (Line, T)>,
+    /// The others, for each line with a key of which one is ready or worked on.
+    behind: BTreeMap<Line, VecDeque<(u64, T)>>,
+    /// The last one that has begun.
+    begun: BTreeMap<Partition, u64>,
+    waiting: usize,
+}
+
+impl<T> Lines<T> {
+    pub(crate) const fn new() -> Self {
+        Self {
+            number_next: 0,
+            ready: BTreeMap::new(),
+            behind: BTreeMap::new(),
+            begun: BTreeMap::new(),
+            waiting: 0,
+        }
+    }
+
+    pub(crate) const fn waiting(&self) -> usize {
+        self.waiting
+    }
+
+    pub(crate) fn push(&mut self, line: Line, record: T) {
+        let number = self.number_next;
+        self.number_next += 1;
+        self.waiting += 1;
+        if line.key.is_some() {
+            match self.behind.entry(line.clone()) {
+                Entry::Occupied(mut others) => return others.get_mut().push_back((number, record)),
+                Entry::Vacant(nobody) => nobody.insert(VecDeque::new()),
+            };
+        }
+        self.ready.insert(number, (line, record));
+    }
+
+    /// The next one to begin; its line waits for [`Lines::finish`].
+    ///
+    /// Of a partition that is awaited only those begin that lie before one that has: a commit is one offset, so the next member would do
+    /// that one again otherwise. The others are dropped.
+    pub(crate) fn poll(&mut self, standing: impl Fn(&T) -> Standing) -> Option<(Line, T)> {
+        while let Some((number, (line, record))) = self.ready.pop_first() {
+            self.waiting -= 1;
+            let is_passed = self.begun.get(&line.partition).is_some_and(|&last| number < last);
+            match standing(&record) {
+                Standing::Held | Standing::Awaited if is_passed => return Some((line, record)),
+                Standing::Held => {
+                    self.begun.insert(line.partition.clone(), number);
+                    return Some((line, record));
+                }
+                Standing::Awaited | Standing::Void => self.finish(line),
+            }
+        }
+        None
+    }
+
+    /// The next one of that line may begin.
+    pub(crate) fn finish(&mut self, line: Line) {
+        match self.behind.get_mut(&line).and_then(VecDeque::pop_front) {
+            Some((number, record)) => drop(self.ready.insert(number, (line, record))),
+            None => drop(self.behind.remove(&line)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::PartitionIndex;
+
+    use super::*;
+
+    /// `-` is no key.
+    fn line(key: char) -> Line {
+        Line {
+            partition: ("orders".into(), PartitionIndex(0)),
+            key: (key != '-').then(|| key.to_string().into()),
+        }
+    }
+
+    fn lines(keys: &str) -> Lines<usize> {
+        let mut lines = Lines::new();
+        keys.chars().enumerate().for_each(|(offset, key)| lines.push(line(key), offset));
+        lines
+    }
+
+    fn begin_all(lines: &mut Lines<usize>, standing: Standing) -> Vec<usize> {
+        core::iter::from_fn(|| lines.poll(|_| standing)).map(|(_, offset)| offset).collect()
+    }
+
+    #[test]
+    fn records_of_one_key_wait_for_each_other_and_for_nobody_else() {
+        let mut lines = lines("aab--ab");
+        assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2, 3, 4]);
+        "b-a".chars().for_each(|key| lines.finish(line(key)));
+        assert_eq!(begin_all(&mut lines, Standing::Held), [1, 6]);
+        "ab".chars().for_each(|key| lines.finish(line(key)));
+        assert_eq!(begin_all(&mut lines, Standing::Held), [5]);
+        lines.finish(line('a'));
+        assert!(lines.waiting() == 0 && lines.behind.is_empty(), "{lines:?}");
+    }
+
+    #[test]
+    fn before_a_partition_goes_the_gaps_are_closed_and_nothing_behind_them_begins() {
+        let mut lines = lines("aabab");
+        assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
+        "ab".chars().for_each(|key| lines.finish(line(key)));
+        assert_eq!(begin_all(&mut lines, Standing::Awaited), [1]);
+        lines.finish(line('a'));
+        assert_eq!((begin_all(&mut lines, Standing::Awaited), lines.waiting()), (vec![], 0));
+    }
+
+    #[test]
+    fn nothing_begins_of_a_partition_that_is_lost() {
+        let mut lines = lines("aab");
+        assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
+        lines.finish(line('a'));
+        assert_eq!((begin_all(&mut lines, Standing::Void), lines.waiting()), (vec![], 0));
+    }
+}

@@ -1,0 +1,104 @@
+//! What a member does while its request to join or for its share waits for others, which may take minutes: it has partitions meanwhile.
+
+use core::time::Duration;
+
+use ringmain_wire::native::groups::{
+    CommitOffsetsRequest, GroupErrorCode, GroupHeartbeatRequest, GroupResponse, GroupResults,
+};
+
+use super::Member;
+use super::outcome::is_passing;
+use crate::core::group::places::Partition;
+use crate::error::{ClientError, Fault};
+
+/// Between two attempts.
+const AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// What is to be done meanwhile, on another connection. It is broken off when the answer comes.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Aside {
+    Heartbeat(GroupHeartbeatRequest),
+    Commit(CommitOffsetsRequest),
+    /// As [`Task::Yield`](super::Task::Yield).
+    Yield(Vec<Partition>),
+    /// Nothing until then, or until somebody calls.
+    Wait(Option<Duration>),
+    /// The answer is of no more use.
+    Stop,
+}
+
+impl Member {
+    pub(crate) fn poll_aside(&mut self, now: Duration) -> Aside {
+        if self.is_leaving() && self.is_keeping() {
+            self.turn_to_leave();
+        }
+        if !self.is_between() {
+            return Aside::Stop;
+        }
+        if let Some(partitions) = self.poll_yield(now) {
+            return Aside::Yield(partitions);
+        }
+        if !self.is_keeping() {
+            return if self.is_leaving() { Aside::Stop } else { Aside::Wait(None) };
+        }
+        if self.is_overdue(now) || self.is_unheard(now) {
+            return Aside::Stop;
+        }
+        if now < self.handover.aside_at {
+            return Aside::Wait(Some(self.handover.aside_at));
+        }
+        if now >= self.times.heartbeat_at {
+            return Aside::Heartbeat(GroupHeartbeatRequest { from: self.caller() });
+        }
+        if self.poll_commit(now) {
+            self.handover.commits_aside = true;
+            return Aside::Commit(self.commit_request());
+        }
+        Aside::Wait(self.next_time(now))
+    }
+
+    pub(crate) fn handle_heartbeat_aside(
+        &mut self,
+        now: Duration,
+        heard: Result<GroupResponse, ClientError>,
+    ) {
+        match heard.map(|heard| (heard.error, GroupErrorCode::from_number(heard.error))) {
+            Ok((0, _)) => self.hear(now),
+            Ok((_, Some(code))) if is_of_rebalance(code) => self.hear(now),
+            Ok((_, Some(code))) if !is_passing(code) => self.lose(code),
+            // If it lasts, the request that waits is told the same.
+            _ => self.handover.aside_at = now + AGAIN_AFTER,
+        }
+    }
+
+    /// As [`Member::handle_committed`].
+    pub(crate) fn handle_committed_aside(
+        &mut self,
+        now: Duration,
+        request: &CommitOffsetsRequest,
+        outcome: Result<GroupResults, ClientError>,
+    ) -> Option<Result<(), ClientError>> {
+        let may_pass = match &outcome {
+            Ok(results) => GroupErrorCode::from_number(results.error)
+                .is_some_and(|it| is_of_rebalance(it) || is_passing(it)),
+            Err(error) => error.fault() == Fault::Retriable,
+        };
+        if may_pass {
+            self.end_aside();
+            self.handover.aside_at = now + AGAIN_AFTER;
+            return None;
+        }
+        self.handover.commits_aside = false;
+        self.handle_committed(now, request, outcome)
+    }
+
+    /// A commit that is on its way is made again.
+    pub(super) fn end_aside(&mut self) {
+        self.wants_commit |= core::mem::take(&mut self.handover.commits_aside);
+    }
+}
+
+/// What a member is told whom the group knows, while the next generation begins.
+const fn is_of_rebalance(code: GroupErrorCode) -> bool {
+    matches!(code, GroupErrorCode::Rebalancing | GroupErrorCode::StaleGeneration)
+}

@@ -1,0 +1,168 @@
+//! A coordinator of one group, as Kafka's classic protocol has it.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_wire::native::groups::{
+    CommitOffsetsRequest, GroupCaller, GroupErrorCode, GroupResults, JoinGroupRequest, JoinGroupResponse,
+    JoinedGroupMember, SyncGroupRequest, SyncGroupResponse,
+};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Stable,
+    Joining,
+    Syncing,
+}
+
+#[derive(Debug)]
+struct Seat {
+    request: JoinGroupRequest,
+    has_joined: bool,
+    heard_at: Duration,
+    joined: Option<JoinGroupResponse>,
+    assignment: Vec<u8>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Coordinator {
+    state: State,
+    pub(super) generation: i32,
+    pub(super) protocol: String,
+    pub(super) leader: String,
+    seats: BTreeMap<String, Seat>,
+    newcomers: BTreeSet<String>,
+    ids: u64,
+    pub(super) committed: BTreeMap<u32, i64>,
+}
+
+impl Coordinator {
+    pub(super) fn is_stable(&self) -> bool {
+        self.state == State::Stable
+    }
+
+    /// The answer to who joins without an id. Ids are in no order.
+    pub(super) fn welcome(&mut self) -> JoinGroupResponse {
+        self.ids += 1;
+        let member = format!("{:03}", self.ids * 37 % 101);
+        self.newcomers.insert(member.clone());
+        JoinGroupResponse { error: GroupErrorCode::MemberIdRequired.number(), member, ..Default::default() }
+    }
+
+    /// Returns the id under which the answer is [polled](Self::poll_joined).
+    pub(super) fn join(&mut self, now: Duration, request: JoinGroupRequest) -> String {
+        let id = request.member.clone();
+        let seat = self.seats.get(&id);
+        if seat.is_none() && !self.newcomers.remove(&id) {
+            return id;
+        }
+        let is_same = seat.is_some_and(|seat| seat.request.protocols == request.protocols);
+        let is_current = is_same && (self.state == State::Syncing || self.is_stable() && id != self.leader);
+        let assignment = seat.map(|seat| seat.assignment.clone()).unwrap_or_default();
+        let joined = is_current.then(|| self.joined(&id));
+        self.seats
+            .insert(id.clone(), Seat { request, has_joined: !is_current, heard_at: now, joined, assignment });
+        if !is_current {
+            self.state = State::Joining;
+        }
+        id
+    }
+
+    pub(super) fn poll_joined(&mut self, id: &str) -> Option<JoinGroupResponse> {
+        let unknown =
+            JoinGroupResponse { error: GroupErrorCode::UnknownMember.number(), ..Default::default() };
+        self.seats.get_mut(id).map_or(Some(unknown), |seat| seat.joined.take())
+    }
+
+    /// Asked again until there is an answer.
+    pub(super) fn sync(&mut self, now: Duration, request: &SyncGroupRequest) -> Option<SyncGroupResponse> {
+        let error = self.heartbeat(now, &request.from);
+        if error != 0 {
+            // A request that waits is refused when the next rebalance begins, not when that is over.
+            let is_stale = error == GroupErrorCode::StaleGeneration.number();
+            assert!(!is_stale, "a generation has begun without {:?}", request.from);
+            return Some(SyncGroupResponse { error, assignment: Vec::new() });
+        }
+        if self.state == State::Syncing && request.from.member == self.leader {
+            for told in &request.assignments {
+                self.seats.get_mut(&told.member).unwrap().assignment.clone_from(&told.assignment);
+            }
+            self.state = State::Stable;
+        }
+        let assignment = self.seats[&request.from.member].assignment.clone();
+        self.is_stable().then_some(SyncGroupResponse { error: 0, assignment })
+    }
+
+    pub(super) fn heartbeat(&mut self, now: Duration, from: &GroupCaller) -> u16 {
+        self.check(now, from, State::Joining)
+    }
+
+    pub(super) fn commit(&mut self, now: Duration, request: &CommitOffsetsRequest) -> GroupResults {
+        let error = self.check(now, &request.from, State::Syncing);
+        if error == 0 {
+            self.committed.extend(request.offsets.iter().map(|it| (it.partition.get(), it.offset.get())));
+        }
+        GroupResults { error, results: Vec::new() }
+    }
+
+    pub(super) fn leave(&mut self, id: &str) {
+        if self.seats.remove(id).is_some() {
+            self.state = State::Joining;
+        }
+    }
+
+    /// Ends sessions, and begins the next generation when all have joined it.
+    pub(super) fn turn(&mut self, now: Duration) {
+        let is_silent = |seat: &Seat| {
+            !seat.has_joined
+                && now > seat.heard_at + Duration::from_millis(seat.request.session_timeout_ms.into())
+        };
+        let silent: Vec<String> =
+            self.seats.iter().filter(|(_, seat)| is_silent(seat)).map(|(id, _)| id.clone()).collect();
+        silent.iter().for_each(|id| self.leave(id));
+        if self.state != State::Joining || !self.seats.values().all(|seat| seat.has_joined) {
+            return;
+        }
+        let Some((first, seat)) = self.seats.first_key_value() else { return };
+        let knows = |seat: &Seat, name: &str| seat.request.protocols.iter().any(|it| it.name == name);
+        let common =
+            seat.request.protocols.iter().find(|it| self.seats.values().all(|seat| knows(seat, &it.name)));
+        self.protocol = common.unwrap().name.clone();
+        if !self.seats.contains_key(&self.leader) {
+            self.leader = first.clone();
+        }
+        (self.generation, self.state) = (self.generation + 1, State::Syncing);
+        for id in self.seats.keys().cloned().collect::<Vec<_>>() {
+            let joined = Some(self.joined(&id));
+            let seat = self.seats.get_mut(&id).unwrap();
+            (seat.joined, seat.has_joined, seat.heard_at) = (joined, false, now);
+        }
+    }
+
+    fn joined(&self, id: &str) -> JoinGroupResponse {
+        let member = |(id, seat): (&String, &Seat)| {
+            let protocol = seat.request.protocols.iter().find(|it| it.name == self.protocol).unwrap();
+            JoinedGroupMember { member: id.clone(), instance: None, metadata: protocol.metadata.clone() }
+        };
+        JoinGroupResponse {
+            generation: self.generation,
+            protocol: Some(self.protocol.clone()),
+            leader: self.leader.clone(),
+            member: id.to_owned(),
+            members: self.seats.iter().filter(|_| id == self.leader).map(member).collect(),
+            ..JoinGroupResponse::default()
+        }
+    }
+
+    fn check(&mut self, now: Duration, from: &GroupCaller, refusing: State) -> u16 {
+        let Some(seat) = self.seats.get_mut(&from.member) else {
+            return GroupErrorCode::UnknownMember.number();
+        };
+        if from.generation != self.generation {
+            return GroupErrorCode::StaleGeneration.number();
+        }
+        seat.heard_at = now;
+        if self.state == refusing { GroupErrorCode::Rebalancing.number() } else { 0 }
+    }
+}

@@ -1,0 +1,287 @@
+//! Records that are worked on at the same time: each holds its partition until the program says that it is done.
+
+use std::fmt;
+use std::future::Future;
+use std::ops::Deref;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_core::Stream;
+use ringmain_wire::native::errors::ErrorCode;
+
+use super::{Committer, GroupConsumer, State, attendance_of, behind};
+use crate::core::group::{Loan, Member, Standing};
+use crate::core::{Fetched, Record};
+use crate::error::ClientError;
+
+/// A record that is being worked on; it derefs to the [`Record`], and may go to any task or thread.
+///
+/// Until it is [done](Job::done) its partition stays with the member, and no commit passes it. Dropped without that, it is given out again
+/// as a job, before newer records. If it takes longer than [`rebalance_timeout`](super::GroupConfig::rebalance_timeout), others get all
+/// partitions of the member.
+#[must_use = "it is given out again unless it is said to be done"]
+pub struct Job {
+    record: Record,
+    loan: Loan,
+    member: Committer,
+    is_done: bool,
+}
+
+/// Jobs that were given out together, those of each partition in their order. It derefs to a slice of them, and can be taken apart.
+#[derive(Debug, Default)]
+#[must_use = "its records are given out again unless they are said to be done"]
+pub struct Chunk {
+    jobs: Vec<Job>,
+}
+
+type Waiting<'a> =
+    Pin<Box<dyn Future<Output = (&'a mut GroupConsumer, Result<Job, ClientError>)> + Send + 'a>>;
+
+/// The records of a member as jobs, one by one: a [`Stream`], and [`Jobs::next`] for those who have no use for one.
+///
+/// After an error of a partition the others go on. It ends behind the error that has ended the member.
+pub struct Jobs<'a> {
+    waiting: Option<Waiting<'a>>,
+}
+
+impl GroupConsumer {
+    /// Up to `max` records of any partitions, as soon as there are so many, else after `wait` what there is: perhaps none. It comes
+    /// sooner when the group waits for one of its partitions. Cancel-safe.
+    ///
+    /// Asking for more says nothing of earlier chunks: the program may work on several.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn run(mut orders: ringmain_client::GroupConsumer) -> Result<(), ringmain_client::ClientError> {
+    /// loop {
+    ///     let chunk = orders.next_chunk(500, Duration::from_millis(100)).await?;
+    ///     for order in &chunk {
+    ///         println!("{:?}", order.value);
+    ///     }
+    ///     chunk.done();
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`GroupConsumer::next_record`], and when `max` is 0.
+    pub async fn next_chunk(&mut self, max: usize, wait: Duration) -> Result<Chunk, ClientError> {
+        if max == 0 {
+            let message = "a chunk has room for at least one record: ask for 1 or more".to_owned();
+            return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
+        }
+        // Before the time runs: a chunk that waits for no time has what is there.
+        tokio::task::coop::consume_budget().await;
+        let mut jobs = Vec::new();
+        if let Ok(Err(error)) = tokio::time::timeout(wait, self.gather(&mut jobs, max, max)).await {
+            return Err(error);
+        }
+        Ok(Chunk { jobs })
+    }
+
+    /// The records one by one as jobs, for combinators such as `for_each_concurrent`. The member is free again when it is dropped.
+    pub fn jobs(&mut self) -> Jobs<'_> {
+        Jobs { waiting: Some(Box::pin(self.next_job())) }
+    }
+
+    async fn next_job(&mut self) -> (&mut Self, Result<Job, ClientError>) {
+        tokio::task::coop::consume_budget().await;
+        let mut jobs = Vec::with_capacity(1);
+        let gathered = self.gather(&mut jobs, 1, 1).await;
+        (self, gathered.and_then(|()| jobs.pop().ok_or(ClientError::Closed)))
+    }
+
+    /// Fills `jobs`, which is empty, up to `max`. Waits until it has `min`, or the group waits for one of them.
+    pub(super) async fn gather(
+        &mut self,
+        jobs: &mut Vec<Job>,
+        min: usize,
+        max: usize,
+    ) -> Result<(), ClientError> {
+        if let Some(error) = self.untold.take() {
+            return Err(error);
+        }
+        let committer = self.committer();
+        let shared = committer.client.shared();
+        if let Some(attendance) = shared.lock().members.get_mut(&committer.key)
+            && attendance.member.come_back()
+        {
+            attendance.bell.notify_one();
+        }
+        // The first of each run of one partition stands for the others.
+        let (mut firsts, mut seen): (Vec<usize>, usize) = (Vec::new(), 0);
+        // No job may be dropped in here: that needs the lock.
+        let look = |state: &mut State| {
+            if let Err(error) = self.fill(state, &committer, jobs, max) {
+                if jobs.is_empty() {
+                    return Some(Err(error));
+                }
+                self.untold = Some(error);
+                return Some(Ok(()));
+            }
+            if jobs.len() >= min {
+                return Some(Ok(()));
+            }
+            let is_first = |&at: &usize| at == 0 || jobs[at].loan.partition != jobs[at - 1].loan.partition;
+            firsts.extend((seen..jobs.len()).filter(is_first));
+            seen = jobs.len();
+            firsts.iter().any(|&first| jobs[first].standing_in(state) != Standing::Held).then_some(Ok(()))
+        };
+        shared.wait_for(look).await
+    }
+
+    /// Adds what there is now.
+    fn fill(
+        &mut self,
+        state: &mut State,
+        committer: &Committer,
+        jobs: &mut Vec<Job>,
+        max: usize,
+    ) -> Result<(), ClientError> {
+        let (key, shared) = (committer.key, committer.client.shared());
+        let (core, attendance) = attendance_of(state, key)?;
+        if !attendance.member.holds_what_is_left() {
+            // Whoever has the partition now reads it again.
+            self.rest.clear();
+        }
+        let now = shared.now();
+        while jobs.len() < max {
+            let (record, loan) = if let Some(again) = attendance.member.lend_again(now) {
+                again
+            } else if let Some(record) = self.rest.pop_front() {
+                let next = behind(core, key, &record, self.rest.is_empty());
+                let loan = attendance.member.lend(now, &record, next);
+                (record, loan)
+            } else {
+                match attendance.poll_fetched(shared, core, key, Member::skip_among_loans) {
+                    Some(Fetched::Records { records, high_watermark }) => {
+                        (self.rest, self.high_watermark) = (records.into(), high_watermark);
+                        continue;
+                    }
+                    Some(Fetched::Failed { error, .. }) => return Err(error),
+                    None => break,
+                }
+            };
+            jobs.push(Job { record, loan, member: committer.clone(), is_done: false });
+        }
+        Ok(())
+    }
+
+    fn has_ended(&self) -> bool {
+        attendance_of(&mut self.client.shared().lock(), self.consumer.key()).is_err()
+    }
+}
+
+impl Job {
+    /// The record is done. That is committed with the next commit after all before it in its partition are done, too.
+    pub fn done(mut self) {
+        self.is_done = true;
+    }
+
+    /// Whether it no longer counts, because the member has lost the partition or has left: another one gets the record, whatever
+    /// becomes of it here. Long work may look at that and give up.
+    pub fn is_lost(&self) -> bool {
+        self.standing() == Standing::Void
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        self.standing_in(&self.member.client.shared().lock())
+    }
+
+    fn standing_in(&self, state: &State) -> Standing {
+        state.members.get(&self.member.key).map_or(Standing::Void, |it| it.member.standing(&self.loan))
+    }
+}
+
+impl Deref for Job {
+    type Target = Record;
+
+    fn deref(&self) -> &Record {
+        &self.record
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        let unfinished = (!self.is_done).then(|| self.record.clone());
+        let shared = self.member.client.shared();
+        // Otherwise a bug has struck, and this is part of the clearing up.
+        if let Ok(mut state) = shared.state.lock()
+            && let Some(attendance) = state.members.get_mut(&self.member.key)
+            && attendance.member.settle(&self.loan, unfinished)
+        {
+            attendance.bell.notify_one();
+        }
+        if !self.is_done {
+            shared.changed.notify_waiters();
+        }
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_tuple("Job").field(&self.record).finish()
+    }
+}
+
+impl Chunk {
+    /// All of them are [done](Job::done).
+    pub fn done(self) {
+        self.jobs.into_iter().for_each(Job::done);
+    }
+}
+
+impl Deref for Chunk {
+    type Target = [Job];
+
+    fn deref(&self) -> &[Job] {
+        &self.jobs
+    }
+}
+
+impl IntoIterator for Chunk {
+    type Item = Job;
+    type IntoIter = std::vec::IntoIter<Job>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.jobs.into_iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a Chunk {
+    type Item = &'a Job;
+    type IntoIter = std::slice::Iter<'a, Job>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.jobs.iter()
+    }
+}
+
+impl Jobs<'_> {
+    /// The next job. Cancel-safe.
+    ///
+    /// # Errors
+    /// Those of [`GroupConsumer::next_record`].
+    pub async fn next(&mut self) -> Option<Result<Job, ClientError>> {
+        std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+}
+
+impl Stream for Jobs<'_> {
+    type Item = Result<Job, ClientError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Some(waiting) = &mut self.waiting else { return Poll::Ready(None) };
+        let (member, job) = ready!(waiting.as_mut().poll(context));
+        self.waiting =
+            if job.is_err() && member.has_ended() { None } else { Some(Box::pin(member.next_job())) };
+        Poll::Ready(Some(job))
+    }
+}
+
+impl fmt::Debug for Jobs<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Jobs").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,233 @@
+//! Tasks that work on the records of a member, in the order of each key, until they are told to stop.
+
+use std::any::Any;
+use std::collections::HashMap;
+use std::fmt;
+use std::future::Future;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ringmain_wire::native::errors::ErrorCode;
+use tokio::task::{Id, JoinError, JoinSet};
+
+use super::{GroupConsumer, Job};
+use crate::core::Record;
+use crate::core::group::{LeaveError, Line, Lines, Member, Standing};
+use crate::error::ClientError;
+
+/// Records that may wait, for each task.
+const AHEAD_A_TASK: usize = 8;
+
+/// Works on the records of a member with several tasks of tokio.
+///
+/// Records of one partition with the same key are done one after the other; those without a key in any order. No commit passes a record
+/// that is not done. Before a partition goes to another member, the pool finishes it up to the last record that it has begun, so that
+/// nothing is done twice.
+///
+/// ```no_run
+/// # use ringmain_client::*;
+/// # async fn run(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let orders = client.subscribe("billing", &["orders"], GroupConfig::default()).await?;
+/// let work = |order: Record| async move {
+///     println!("{:?}", order.value);
+///     Ok::<(), std::io::Error>(())
+/// };
+/// WorkerPool::new(20).run(orders, tokio::signal::ctrl_c(), work).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct WorkerPool {
+    tasks: usize,
+    ahead: usize,
+    stop_within: Duration,
+}
+
+/// Why a [`WorkerPool`] has ended other than well. Its member has left in any case.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum PoolError<E> {
+    /// The work on a record has failed. Whoever has its partition next begins with it, or before it.
+    Work {
+        /// Which.
+        record: Box<Record>,
+        /// What the work returned.
+        error: E,
+    },
+    /// A partition is read no further, or the group does not take the member.
+    Client(ClientError),
+    /// It was told to stop, and did, but not all went well with that.
+    Leave(LeaveError),
+}
+
+/// The tasks, and what waits for them.
+struct Crew<E> {
+    lines: Lines<Job>,
+    tasks: JoinSet<Result<(), E>>,
+    running: HashMap<Id, (Line, Job)>,
+    failure: Option<PoolError<E>>,
+    panic: Option<Box<dyn Any + Send>>,
+}
+
+impl WorkerPool {
+    /// A pool that works on up to so many records at the same time.
+    pub const fn new(tasks: usize) -> Self {
+        Self { tasks, ahead: tasks.saturating_mul(AHEAD_A_TASK), stop_within: Duration::from_secs(4) }
+    }
+
+    /// How many records may wait for a task, or for an earlier one with their key [default: 8 for each task]. At that limit no more are
+    /// taken. More of them keep the tasks busy where keys repeat, and make stopping take longer then.
+    #[must_use]
+    pub const fn ahead(self, records: usize) -> Self {
+        Self { ahead: records, ..self }
+    }
+
+    /// How long it may take from being told to stop until [`WorkerPool::run`] returns [default: 4 s]. Tasks that still work a second
+    /// before that are aborted; after half of a time below 2 s.
+    #[must_use]
+    pub const fn stop_within(self, within: Duration) -> Self {
+        Self { stop_within: within, ..self }
+    }
+
+    /// Runs `work` for each record in a task of its own, until `stop` is ready or something fails. Then it finishes what it has begun,
+    /// commits, and leaves the group. A record is done when its work returns `Ok`.
+    ///
+    /// # Errors
+    /// The first failure; if leaving fails behind another one, that is logged. Also a pool without tasks.
+    ///
+    /// # Panics
+    /// When some work has panicked, after the member has left.
+    pub async fn run<W, F, E>(
+        self,
+        mut member: GroupConsumer,
+        stop: impl Future,
+        mut work: W,
+    ) -> Result<(), PoolError<E>>
+    where
+        W: FnMut(Record) -> F,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Send + 'static,
+    {
+        let mut crew = Crew {
+            lines: Lines::new(),
+            tasks: JoinSet::new(),
+            running: HashMap::new(),
+            failure: None,
+            panic: None,
+        };
+        if self.tasks == 0 {
+            let message = "a pool has at least one task: give WorkerPool::new 1 or more".to_owned();
+            crew.failure =
+                Some(PoolError::Client(ClientError::Refused { code: ErrorCode::InvalidRequest, message }));
+        }
+        let (mut stop, mut taken) = (pin!(stop), Vec::new());
+        while crew.failure.is_none() && crew.panic.is_none() {
+            crew.begin(self.tasks, &mut work, Job::standing);
+            let room = self.ahead.max(1).saturating_sub(crew.lines.waiting());
+            tokio::select! {
+                biased;
+                _ = &mut stop => break,
+                Some(ended) = crew.tasks.join_next_with_id() => crew.finish(ended),
+                gathered = member.gather(&mut taken, 1, room), if room > 0 => {
+                    crew.failure = gathered.err().map(PoolError::Client);
+                }
+            }
+            for job in taken.drain(..) {
+                let line = Line { partition: (Arc::clone(&job.topic), job.partition), key: job.key.clone() };
+                crew.lines.push(line, job);
+            }
+        }
+        self.wind_up(member, crew, work).await
+    }
+
+    async fn wind_up<F, E>(
+        self,
+        member: GroupConsumer,
+        mut crew: Crew<E>,
+        mut work: impl FnMut(Record) -> F,
+    ) -> Result<(), PoolError<E>>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Send + 'static,
+    {
+        let stopped_at = member.client.shared().now();
+        let standing = |job: &Job| if job.is_lost() { Standing::Void } else { Standing::Awaited };
+        let drained = async {
+            loop {
+                crew.begin(self.tasks, &mut work, standing);
+                let Some(ended) = crew.tasks.join_next_with_id().await else { return };
+                crew.finish(ended);
+            }
+        };
+        // What still runs then is among what is not committed.
+        drop(tokio::time::timeout(Member::time_for_loans(self.stop_within), drained).await);
+        let Crew { lines, tasks, running, failure, panic } = crew;
+        drop((tasks, lines));
+        let left = self.stop_within.saturating_sub(member.client.shared().now() - stopped_at);
+        let left = member.depart(left, Duration::ZERO).await;
+        drop(running);
+        if let Err(error) = &left
+            && (failure.is_some() || panic.is_some())
+        {
+            tracing::warn!("{error}");
+        }
+        if let Some(panic) = panic {
+            std::panic::resume_unwind(panic);
+        }
+        failure.map_or(left.map_err(PoolError::Leave), Err)
+    }
+}
+
+impl<E: Send + 'static> Crew<E> {
+    /// Begins records until `tasks` run.
+    fn begin<F>(&mut self, tasks: usize, work: &mut impl FnMut(Record) -> F, standing: fn(&Job) -> Standing)
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+    {
+        while self.running.len() < tasks
+            && let Some((line, job)) = self.lines.poll(standing)
+        {
+            let task = self.tasks.spawn(work(Record::clone(&job)));
+            self.running.insert(task.id(), (line, job));
+        }
+    }
+
+    /// A task has ended. Unless it did its record, no later one with that key begins.
+    fn finish(&mut self, ended: Result<(Id, Result<(), E>), JoinError>) {
+        let id = ended.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
+        let Some((line, job)) = self.running.remove(&id) else { return };
+        let failure = match ended.map_err(JoinError::try_into_panic) {
+            Ok((_, Ok(()))) => {
+                job.done();
+                return self.lines.finish(line);
+            }
+            Ok((_, Err(error))) => PoolError::Work { record: Box::new(Record::clone(&job)), error },
+            Err(Ok(panic)) => {
+                self.panic.get_or_insert(panic);
+                return;
+            }
+            // Its runtime ends.
+            Err(Err(_)) => PoolError::Client(ClientError::Closed),
+        };
+        self.failure.get_or_insert(failure);
+    }
+}
+
+impl<E: fmt::Display> fmt::Display for PoolError<E> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Work { record, error } => {
+                write!(
+                    out,
+                    "the work on {}/{} at offset {} failed: {error}",
+                    record.topic, record.partition, record.offset
+                )
+            }
+            Self::Client(error) => error.fmt(out),
+            Self::Leave(error) => error.fmt(out),
+        }
+    }
+}
+
+impl<E: fmt::Display + fmt::Debug> std::error::Error for PoolError<E> {}
