@@ -78,6 +78,22 @@ pub fn decode_assignment(bytes: &[u8]) -> Option<Shares> {
     Reader::behind_version(bytes)?.shares()
 }
 
+/// Tells a native member, behind its assignment, what it gets once others have given that back.
+pub fn add_promised(assignment: &mut Vec<u8>, promised: &Shares) {
+    put_shares(
+        assignment,
+        promised.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
+    );
+}
+
+/// The inverse; `None` where nothing stands there.
+pub fn decode_promised(assignment: &[u8]) -> Option<Shares> {
+    let mut reader = Reader::behind_version(assignment)?;
+    reader.shares()?;
+    reader.bytes()?;
+    reader.shares()
+}
+
 /// Whether an assignor has added data of its own to an assignment, which members may not do without.
 pub fn has_user_data(assignment: &[u8]) -> bool {
     let Some(mut reader) = Reader::behind_version(assignment) else { return false };
@@ -224,6 +240,17 @@ mod tests {
         let partitions = [PartitionIndex(0), PartitionIndex(7)];
         let assignment = encode_assignment([("orders", &partitions[..])].into_iter());
         let shares = Shares::from([("orders".to_owned(), partitions.to_vec())]);
-        assert_eq!(decode_assignment(&assignment), Some(shares));
+        assert_eq!(
+            (decode_assignment(&assignment), decode_promised(&assignment)),
+            (Some(shares.clone()), None)
+        );
+        let (mut promising, promised) =
+            (assignment, Shares::from([("a".to_owned(), vec![PartitionIndex(1)])]));
+        add_promised(&mut promising, &promised);
+        assert_eq!(
+            [decode_assignment(&promising), decode_promised(&promising)],
+            [Some(shares), Some(promised)]
+        );
+        assert!(!has_user_data(&promising));
     }
 }

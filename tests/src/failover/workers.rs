@@ -155,6 +155,9 @@ fn judge(
     Ok(bills.len() - by_order.len())
 }
 
+/// A line, and the worker that it is from.
+type Printed = (usize, String);
+
 struct Worker {
     process: Child,
     /// Hands its bills on.
@@ -169,7 +172,7 @@ struct Shop {
     runtime: Runtime,
     ordered: usize,
     workers: Vec<Worker>,
-    lines: (Sender<(usize, String)>, Receiver<(usize, String)>),
+    lines: (Sender<Printed>, Receiver<Printed>),
     bills: Vec<Bill>,
 }
 

@@ -58,7 +58,7 @@ pub(super) fn run(
         let (native, name, natives, stops) = (&native, &name, &natives, &stops);
         let mut threads = Vec::new();
         let mut start = |number: usize| {
-            threads.push(scope.spawn(move || be_member(native, name, number, natives, &stops[number])))
+            threads.push(scope.spawn(move || be_member(native, name, number, natives, &stops[number])));
         };
         let tried = (|| {
             (0..2).for_each(&mut start);

@@ -21,6 +21,7 @@ use ringmain_client::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 const WITHIN: Duration = Duration::from_secs(30);
@@ -121,10 +122,11 @@ async fn pools_do_each_record_once_and_in_the_order_of_its_key_while_eager_membe
             stopped,
             work,
         ));
-        async move {
-            drop(stop);
-            pool.await.unwrap().unwrap();
-        }
+        (stop, pool)
+    };
+    let end = async |(stop, pool): (oneshot::Sender<()>, JoinHandle<Result<(), PoolError<Infallible>>>)| {
+        drop(stop);
+        pool.await.unwrap().unwrap();
     };
     let mut ordered = 0;
     let mut settle = async |protocol: &str, shares: &[usize]| {
@@ -146,10 +148,10 @@ async fn pools_do_each_record_once_and_in_the_order_of_its_key_while_eager_membe
     settle("ringmain-cooperative", &[4]).await;
     let eager = start(GroupConfig::default().rebalance_eagerly()).await;
     settle("range", &[2, 2]).await;
-    first.await;
+    end(first).await;
     let second = start(GroupConfig::default()).await;
     settle("range", &[2, 2]).await;
-    eager.await;
+    end(eager).await;
     settle("ringmain-cooperative", &[4]).await;
     let third = start(GroupConfig::default()).await;
     settle("ringmain-cooperative", &[2, 2]).await;
@@ -157,7 +159,7 @@ async fn pools_do_each_record_once_and_in_the_order_of_its_key_while_eager_membe
         done.lock().unwrap().values().map(Vec::len).sum::<usize>() >= 4 * ordered as usize
     })
     .await;
-    tokio::join!(second, third);
+    tokio::join!(end(second), end(third));
     for ((partition, key), offsets) in done.lock().unwrap().iter() {
         assert!(
             offsets.iter().copied().eq((*key..ordered.into()).step_by(3)),

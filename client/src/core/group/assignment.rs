@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_wire::consumer_protocol::{Shares, decode_kept, decode_subscription, encode_assignment};
+use ringmain_wire::consumer_protocol::{
+    Shares, add_promised, decode_kept, decode_subscription, encode_assignment,
+};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::groups::{GroupAssignment, JoinedGroupMember};
 
@@ -51,12 +53,16 @@ impl Assignor {
             Self::Range => assign_ranges(&mut readers, partitions),
             Self::RoundRobin => assign_in_turns(&mut readers, partitions),
         }
-        let withholds = withhold(&mut readers);
-        let told = readers.into_iter().map(|Reader { member, shares, .. }| GroupAssignment {
-            member: member.member.clone(),
-            assignment: encode_assignment(
+        withhold(&mut readers);
+        let withholds = readers.iter().any(|reader| !reader.promised.is_empty());
+        let told = readers.into_iter().map(|Reader { member, shares, promised, .. }| {
+            let mut assignment = encode_assignment(
                 shares.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
-            ),
+            );
+            if self == Self::Cooperative && !promised.is_empty() {
+                add_promised(&mut assignment, &promised);
+            }
+            GroupAssignment { member: member.member.clone(), assignment }
         });
         (told.collect(), withholds)
     }
@@ -68,6 +74,8 @@ struct Reader<'a> {
     /// What it reads on while it joins.
     kept: Shares,
     shares: Shares,
+    /// What it gets when others have given it back.
+    promised: Shares,
 }
 
 impl<'a> Reader<'a> {
@@ -75,7 +83,13 @@ impl<'a> Reader<'a> {
         // Who says something else is given nothing.
         let topics = decode_subscription(&member.metadata).unwrap_or_default();
         let kept = decode_kept(&member.metadata).unwrap_or_default();
-        Self { member, topics: topics.into_iter().collect(), kept, shares: Shares::new() }
+        Self {
+            member,
+            topics: topics.into_iter().collect(),
+            kept,
+            shares: Shares::new(),
+            promised: Shares::new(),
+        }
     }
 
     fn take(&mut self, topic: &str, partitions: impl Iterator<Item = u32>) {
@@ -84,8 +98,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Takes from everybody what somebody else keeps; whether there was any.
-fn withhold(readers: &mut [Reader<'_>]) -> bool {
+/// Takes from everybody what somebody else keeps.
+fn withhold(readers: &mut [Reader<'_>]) {
     let mut keepers: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
     for (place, reader) in readers.iter().enumerate() {
         for (topic, partitions) in &reader.kept {
@@ -95,16 +109,18 @@ fn withhold(readers: &mut [Reader<'_>]) -> bool {
             }
         }
     }
-    let mut withholds = false;
-    for (place, reader) in readers.iter_mut().enumerate() {
-        reader.shares.retain(|topic, partitions| {
-            let (Some(keepers), before) = (keepers.get(topic), partitions.len()) else { return true };
-            partitions.retain(|partition| keepers.get(partition).is_none_or(|all| all.iter().eq([&place])));
-            withholds |= partitions.len() < before;
+    for (place, Reader { shares, promised, .. }) in readers.iter_mut().enumerate() {
+        shares.retain(|topic, partitions| {
+            let Some(keepers) = keepers.get(topic) else { return true };
+            let is_kept = |partition: &mut PartitionIndex| {
+                keepers.get(partition).is_some_and(|all| all.iter().ne([&place]))
+            };
+            for partition in partitions.extract_if(.., is_kept) {
+                promised.entry(topic.clone()).or_default().push(partition);
+            }
             !partitions.is_empty()
         });
     }
-    withholds
 }
 
 /// Everybody keeps what it has, who has least gets the rest, and then partitions move until no move makes it more even.

@@ -241,10 +241,11 @@ impl GroupConsumer {
         state.members.get(&self.consumer.key()).map(|it| it.member.partitions()).unwrap_or_default()
     }
 
-    /// Partitions that the group has given this member, and that it does not read yet, such as those without a leader.
+    /// Partitions that the group has given this member, and that it does not read yet, such as those without a leader, and those
+    /// that another member has yet to give back.
     pub fn pending_assignment(&self) -> Vec<Partition> {
         let state = self.client.shared().lock();
-        state.members.get(&self.consumer.key()).map(|it| it.member.pending().to_vec()).unwrap_or_default()
+        state.members.get(&self.consumer.key()).map(|it| it.member.pending()).unwrap_or_default()
     }
 
     /// Where this member stands in a partition; `None` when it does not have it.

@@ -29,6 +29,8 @@ pub(super) struct Handover {
     is_transactional: bool,
     /// So it does, once, when a partition is read no further: it begins anew with that one.
     is_broken: bool,
+    /// It expects these in its next share.
+    pub(super) promised: Vec<Partition>,
     /// They are given out no more, and wait until nobody works on their records.
     going: BTreeSet<Partition>,
     /// The program had records in hand when that was decided, and has not come back since.
@@ -108,13 +110,17 @@ impl Member {
 
     /// The group waits for it to join.
     pub(super) fn follow_rebalance(&mut self, now: Duration) {
-        match self.phase {
-            Phase::Reading if self.may_keep() => {
+        let may_keep = self.may_keep();
+        match &mut self.phase {
+            Phase::Reading if may_keep => {
                 // If the next leader knows nothing of keeping, others begin at what is committed.
                 self.handover.commits_first |= self.handover.join_at.is_none_or(|at| at > now);
                 self.handover.join_by(now);
             }
-            Phase::Beginning(_) if self.may_keep() => self.phase = Phase::Joining,
+            Phase::Beginning(partitions) if may_keep => {
+                self.handover.promised.append(partitions);
+                self.phase = Phase::Joining;
+            }
             _ => self.phase = Phase::Ending { is_lost: false },
         }
     }
@@ -163,7 +169,7 @@ impl Member {
     /// What it says of itself when it joins. Partitions that it has not begun to read are anybody's again.
     pub(super) fn claim(&mut self) -> Vec<u8> {
         self.handover.join_at = None;
-        self.unheard_of.clear();
+        self.handover.promised.append(&mut self.unheard_of);
         let mut kept = Shares::new();
         for (topic, index) in self.places.partitions() {
             kept.entry(topic.to_string()).or_default().push(index);

@@ -162,12 +162,13 @@ impl Member {
         partitions
     }
 
-    /// Those that the group has given it, and that it does not read yet.
-    pub(crate) fn pending(&self) -> &[Partition] {
-        match &self.phase {
+    /// Those that the group has given or promised it, and that it does not read yet.
+    pub(crate) fn pending(&self) -> Vec<Partition> {
+        let given = match &self.phase {
             Phase::Beginning(partitions) => partitions,
             _ => &self.unheard_of,
-        }
+        };
+        [&given[..], &self.handover.promised].concat()
     }
 
     /// Whether it has partitions whose offsets can be committed.

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use ringmain_wire::consumer_protocol::{decode_assignment, decode_subscription};
+use ringmain_wire::consumer_protocol::{Shares, decode_assignment, decode_promised, decode_subscription};
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupErrorCode, GroupResponse, GroupResults, JoinGroupResponse, JoinedGroupMember,
@@ -113,10 +113,8 @@ impl Member {
             let violation = "the group's leader shares partitions out in a form that no consumer knows";
             return self.fail(ClientError::Protocol { violation });
         };
-        let partitions = shares.into_iter().flat_map(|(topic, partitions)| {
-            let topic: Arc<str> = topic.into();
-            partitions.into_iter().map(move |partition| (Arc::clone(&topic), partition))
-        });
+        let promised = decode_promised(&synced.assignment).filter(|_| self.handover.is_cooperative);
+        self.handover.promised = partitions_of(promised.unwrap_or_default());
         self.times.synced_at = now;
         self.hear(now);
         if self.places.is_empty() {
@@ -126,7 +124,7 @@ impl Member {
             // The group has gone on: that is of no more concern when this member leaves.
             self.places.take_forfeited();
         }
-        self.phase = Phase::Beginning(self.take_share(now, partitions.collect()));
+        self.phase = Phase::Beginning(self.take_share(now, partitions_of(shares)));
     }
 
     /// Whether it begins with all of its partitions or with none. After a while it goes without those that nobody leads, as where the only
@@ -349,6 +347,14 @@ impl Member {
         self.times.retry_at = now + self.jitter.delay(self.times.attempts);
         self.times.attempts += 1;
     }
+}
+
+fn partitions_of(shares: Shares) -> Vec<Partition> {
+    let partitions = shares.into_iter().flat_map(|(topic, partitions)| {
+        let topic: Arc<str> = topic.into();
+        partitions.into_iter().map(move |partition| (Arc::clone(&topic), partition))
+    });
+    partitions.collect()
 }
 
 /// From a broker of later days.

@@ -76,6 +76,7 @@ fn a_slow_record_holds_up_its_partition_and_nothing_else() {
         assert!(world.workers[1].done > before, "the quick one has stopped");
     }
     assert!(world.workers[0].given_back.is_empty());
+    assert_eq!(world.workers[newcomer].member.pending().len(), 1);
     assert!(world.workers[newcomer].done > 0 && world.shares() == [1, 2, 2]);
     world.run(20 * SECOND);
     assert_eq!((world.shares(), world.done_twice()), (vec![2, 2, 2], 0));

@@ -166,7 +166,9 @@ impl Worker {
     fn carry_out(&mut self, now: Duration, coordinator: &mut Coordinator) {
         let member = &mut self.member;
         match member.poll_task(now) {
-            Task::Join(request) if request.member.is_empty() => member.handle_joined(now, Ok(coordinator.welcome())),
+            Task::Join(request) if request.member.is_empty() => {
+                member.handle_joined(now, Ok(coordinator.welcome()));
+            }
             Task::Join(request) => self.parked = Some(Parked::Join(coordinator.join(now, request))),
             Task::Sync(request) => self.parked = Some(Parked::Sync(request)),
             Task::Count(_) => {
