@@ -103,7 +103,10 @@ fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
     let (status, ..) = shop.terminate(newcomer)?;
     check(status.success(), || format!("a worker that has nothing to do ends with {status}"))?;
     let letters = client.offset_of(DEAD_LETTERS, PartitionIndex(0), Start::End)?;
-    check(letters.get() == 1, || format!("one order is no text, and there are {letters} dead letters"))?;
+    // The worker that crashed may have sent it, too.
+    check((1..=2).contains(&letters.get()), || {
+        format!("one order is no text, and there are {letters} dead letters")
+    })?;
     let ordered = shop.ordered;
 
     shop.until_each_bills(&[last], 100)?;

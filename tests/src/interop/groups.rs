@@ -43,7 +43,7 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
 }
 
 /// Has clients of one kind share a topic, each keeping what need not move. Clients of several kinds do not agree on how to
-/// spread partitions so, with Kafka neither. With native members they share in ranges.
+/// spread partitions so, with Kafka neither. With native members they share in ranges, or as the broker says.
 pub fn run_alike(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     for client in programs.libraries() {
@@ -52,7 +52,10 @@ pub fn run_alike(programs: &Programs, broker: &Subject) -> Findings {
         if let Subject::Ours(ours) = broker
             && !client.has_own_assignor
         {
-            findings.note(super::natives::run(programs, ours, client));
+            findings.note(super::natives::run(programs, ours, client, Assignor::Range));
+            if client.knows_consumer_protocol {
+                findings.note(super::natives::run(programs, ours, client, Assignor::Broker));
+            }
         }
     }
     findings

@@ -1,4 +1,4 @@
-//! Members of the native client in one group with a Kafka client: it joins them, leads them, and leaves them again.
+//! Members of the native client in one group with a Kafka client: it joins them, stays alone, is joined by others, and leaves.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,13 +31,14 @@ pub(super) fn run(
     programs: &Programs,
     broker: &super::broker::Ours,
     client: &'static Client,
+    assignor: Assignor,
 ) -> Result<String, InteropError> {
-    let name = format!("natives-and-{}", client.name);
+    let name = format!("natives-and-{}-{}", client.name, assignor.name());
     let wrong = |error: ClientError| InteropError::Wrong(format!("group {name}: {error}"));
     let native = NativeClient::connect(&broker.native_address().to_string(), ClientConfig::default())
         .map_err(wrong)?;
     native.create_topic(CreateTopicRequest::new(&name, PARTITIONS as u32)).map_err(wrong)?;
-    let mut others = Members::new(programs, broker.address(), name.clone(), Assignor::Range);
+    let mut others = Members::new(programs, broker.address(), name.clone(), assignor);
     let (natives, stops) = (Mutex::default(), [const { AtomicBool::new(false) }; 4]);
     let producer = native.producer(ProducerConfig::default());
     let settle = |others: &mut Members<'_>, what: &str, members: usize| {
@@ -68,7 +69,7 @@ pub(super) fn run(
             stops[..2].iter().for_each(|stop| stop.store(true, Ordering::Release));
             settle(&mut others, "left to it", 1)?;
             (2..4).for_each(&mut start);
-            settle(&mut others, "shared out by it", 3)?;
+            settle(&mut others, "shared with others", 3)?;
             others.leave(0)?;
             settle(&mut others, "left to native members", 2)?;
             producer.flush().map_err(wrong)?;
@@ -91,8 +92,7 @@ pub(super) fn run(
         return Err(InteropError::Wrong(format!("group {name}: {sent} records are sent, and {read} read")));
     }
     Ok(format!(
-        "groups: {} joins native members, leads them and leaves; {sent} records are read once",
-        client.name
+        "group {name}: native members come and go, and so does the other; {sent} records are read once"
     ))
 }
 

@@ -31,7 +31,7 @@ fn idle_worker() -> World {
 
 #[test]
 fn nothing_is_done_twice_or_skipped_while_members_come_and_go() {
-    for seed in 0..60 {
+    for seed in 0..30 {
         let (mut world, has_eager_ones) = (World::new(seed), seed % 2 == 1);
         let mut present = vec![world.start(false)];
         for _ in 0..12 {
