@@ -78,6 +78,8 @@ mod security;
 
 // Inline, or the first page of the documentation lists them without their summaries.
 #[doc(inline)]
+pub use self::core::group::{LeaveError, Provenance, Uncommitted};
+#[doc(inline)]
 pub use self::core::{
     Acks, AppendError, CircuitBreaker, CircuitState, ClientConfig, ClientMetrics, ConsumerConfig, Endpoint,
     Fetched, PartitionEnds, Position, ProduceRecord, ProducerConfig, ProducerIdentity, Record, Topic,
@@ -86,6 +88,8 @@ pub use self::core::{
 pub use self::core::{Latencies, Metric, MetricValue};
 #[doc(inline)]
 pub use self::driver::PartitionLag;
+#[doc(inline)]
+pub use self::driver::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 #[doc(inline)]
 pub use self::driver::{
     Client, Consumer, Delivered, GroupConfig, GroupConsumer, PendingDelivery, Producer, Rebalance,

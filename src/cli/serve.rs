@@ -30,8 +30,8 @@ use super::config::keys::{
 };
 use super::config::periods::parse_period;
 use super::config::{self, Values};
-use super::number::within;
 use super::failure::Failure;
+use super::number::within;
 use super::session::check_descriptors;
 use super::size::parse_size;
 use crate::access::login::Demand;

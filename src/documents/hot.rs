@@ -161,7 +161,11 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         Some([key, ..]) if key.head.is_none() => format!("{} % of them have no key.", percent(key.share)),
         Some([key, ..]) => format!("{} % of them have the key {}.", percent(key.share), shown(key)),
     };
-    let waits = if heat.is_pushed_back { " Its producers are pushed back for the sake of others; see serve --hot-share." } else { "" };
+    let waits = if heat.is_pushed_back {
+        " Its producers are pushed back for the sake of others; see serve --hot-share."
+    } else {
+        ""
+    };
     Some(format!(
         "Partition {} of {} gets as much as {limit} node {}, shard {} can take. It is written {} records and {} a second. {keys}{waits}",
         busy.index,

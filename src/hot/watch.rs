@@ -100,7 +100,16 @@ impl Watch {
     /// Of one of so many shards.
     pub(super) fn new(shards: u16) -> Self {
         let (loads, span) = (Loads::default(), Span::default());
-        Self { loads, hot_share: HOT_SHARE_DEFAULT, usual_busy: 0.0, shards, looked: Mono(0), span, capacity: 0.0, control: None }
+        Self {
+            loads,
+            hot_share: HOT_SHARE_DEFAULT,
+            usual_busy: 0.0,
+            shards,
+            looked: Mono(0),
+            span,
+            capacity: 0.0,
+            control: None,
+        }
     }
 
     /// The loop has worked for so long.
@@ -183,7 +192,7 @@ impl Watch {
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
         let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY);
- let is_at_ease = has_time && span.behind_any * 100 <= span.work && !span.lacked_room;
+        let is_at_ease = has_time && span.behind_any * 100 <= span.work && !span.lacked_room;
         let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());
@@ -195,8 +204,10 @@ impl Watch {
         self.control = match self.control {
             _ if self.hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
-            None => is_overloaded
-                .then(|| Control::new(self.capacity, self.hot().map(Load::usual).sum(), self.shards)),
+            None => is_overloaded.then(|| {
+                let usual = self.hot().map(Load::usual).sum();
+                Control::new(self.capacity, usual, f64::from(self.hot_share) / 100.0, self.shards)
+            }),
         };
     }
 

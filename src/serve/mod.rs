@@ -302,10 +302,9 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let cores = cores::of_shards(options.shards, options.pin_cores);
     let disk = kafka.disk.clone();
     let encryption = tls.as_deref().map(|tls| encryption::of(tls, setup.logins));
-    let exporter = setup
-        .traces
-        .as_ref()
-        .map(|settings| Exporter::start(settings, (superblock.cluster_id, node), options.shards, draw_entropy().1));
+    let exporter = setup.traces.as_ref().map(|settings| {
+        Exporter::start(settings, (superblock.cluster_id, node), options.shards, draw_entropy().1)
+    });
     let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in

@@ -223,7 +223,8 @@ impl Traces {
         for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
             while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
                 // Native readers of committed records get a batch without any in the place of one that was aborted.
- let is_given = header.records > 0 && offset >= header.base_offset && record.epoch == header.leader_epoch;
+                let is_given =
+                    header.records > 0 && offset >= header.base_offset && record.epoch == header.leader_epoch;
                 if !is_given || record.fetches == FETCHES_MAX || now.since(record.since) > REMEMBERED_FOR {
                     continue;
                 }

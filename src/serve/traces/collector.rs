@@ -65,9 +65,14 @@ impl Collector {
     /// Sends spans. Gives how many of them were rejected.
     pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
         let silent = || Failure::passing(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
-        let (connection, answer) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body)).await.unwrap_or_else(|_| Err(silent()))?;
+        let (connection, answer) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body))
+            .await
+            .unwrap_or_else(|_| Err(silent()))?;
         // The spans are taken, whatever becomes of the rest of the answer.
-        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, to_bytes(answer, ANSWER_BYTES_MAX)).await else { return Ok(0) };
+        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, to_bytes(answer, ANSWER_BYTES_MAX)).await
+        else {
+            return Ok(0);
+        };
         self.connection = Some(connection);
         Ok(otlp::rejected(&answer))
     }

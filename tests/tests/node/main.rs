@@ -21,6 +21,7 @@ mod tls;
 mod traces;
 mod transactions;
 mod web;
+mod workers;
 
 #[expect(dead_code, reason = "the test below calls what its main calls")]
 #[path = "../../../client/examples/order_workers.rs"]
