@@ -90,10 +90,10 @@ impl Shard {
 fn a_partition_is_hot_after_a_second_and_keeps_the_whole_shard_while_it_is_alone() {
     let mut shard = Shard::new();
     shard.run(3, &[1_000]);
-    assert_eq!(shard.hot(), []);
+    assert!(shard.hot().is_empty());
     assert_eq!((shard.run(40, &[1_000]), shard.hot()), (CAPACITY, vec![0]));
     shard.run(8, &[10]);
-    assert_eq!(shard.hot(), []);
+    assert!(shard.hot().is_empty());
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
         shard.watch.handle_work(LOOKED_EVERY);
         shard.run(1, &[20, 1]);
     }
-    assert_eq!(shard.hot(), []);
+    assert!(shard.hot().is_empty());
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Which requests leave when, without a socket.
 
+use ringmain_wire::partitioner::partition_for_key;
+
 use super::*;
 use crate::scenario::{Keys, RecordBytes};
 use crate::stamp::Stamp;

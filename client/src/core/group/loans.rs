@@ -70,6 +70,13 @@ impl Loans {
         self.out.insert(loan.offset, (loan.ticket, now));
     }
 
+    /// Work on a record has begun then; none while it waits its turn.
+    pub(super) fn set_begun(&mut self, loan: &Loan, begun: Option<Duration>) {
+        if self.is_out(loan) {
+            self.lend(begun.unwrap_or(Duration::MAX), loan);
+        }
+    }
+
     /// The program is through with a record: it is done, or comes back `unfinished`.
     pub(super) fn settle(&mut self, loan: &Loan, unfinished: Option<Record>) {
         if !self.is_out(loan) {

@@ -26,7 +26,8 @@ impl GroupConsumer {
 }
 
 impl Committer {
-    /// Commits what is done so far: in each partition up to the first [`Job`](super::Job) that is not.
+    /// Commits what is done so far: in each partition up to the first [`Job`](super::Job) that is not. Only the first commit after
+    /// partitions were lost fails for that, whichever task makes it: [`Job::is_lost`](super::Job::is_lost) tells of each job.
     ///
     /// # Errors
     /// Those of [`GroupConsumer::commit`]; [`ClientError::Closed`] when the member has left.

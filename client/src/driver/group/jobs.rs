@@ -189,6 +189,14 @@ impl Job {
         self.standing_in(&self.member.client.shared().lock())
     }
 
+    /// Whether work on it begins now, or it waits its turn: that is not the time which it may take.
+    pub(super) fn set_begun(&self, has_begun: bool) {
+        let shared = self.member.client.shared();
+        if let Some(attendance) = shared.lock().members.get_mut(&self.member.key) {
+            attendance.member.set_begun(&self.loan, has_begun.then(|| shared.now()));
+        }
+    }
+
     fn standing_in(&self, state: &State) -> Standing {
         state.members.get(&self.member.key).map_or(Standing::Void, |it| it.member.standing(&self.loan))
     }

@@ -135,6 +135,7 @@ impl WorkerPool {
             }
             for job in taken.drain(..) {
                 let line = Line { partition: (Arc::clone(&job.topic), job.partition), key: job.key.clone() };
+                job.set_begun(false);
                 crew.lines.push(line, job);
             }
         }
@@ -188,6 +189,7 @@ impl<E: Send + 'static> Crew<E> {
         while self.running.len() < tasks
             && let Some((line, job)) = self.lines.poll(standing)
         {
+            job.set_begun(true);
             let task = self.tasks.spawn(work(Record::clone(&job)));
             self.running.insert(task.id(), (line, job));
         }

@@ -63,6 +63,13 @@ impl Member {
         loan
     }
 
+    /// The time that a record may take counts from then; none while it waits for earlier ones, whose time counts.
+    pub(crate) fn set_begun(&mut self, loan: &Loan, begun: Option<Duration>) {
+        if let Some(loans) = self.places.loans_mut(&loan.partition) {
+            loans.set_begun(loan, begun);
+        }
+    }
+
     /// Gives a record out again that came back unfinished.
     pub(crate) fn lend_again(&mut self, now: Duration) -> Option<(Record, Loan)> {
         if !self.lending.has_returned || !self.is_reading() {

@@ -113,6 +113,8 @@ pub(crate) struct Member {
     /// The partition of which records were given out last, if it has had that ever since.
     given_last: Option<Partition>,
     lending: Lending,
+    /// What the program wanted committed last of a partition that is not this member's.
+    refused_last: Option<(Partition, Offset)>,
     handover: Handover,
     wants_commit: bool,
     farewell: Option<Farewell>,
@@ -207,6 +209,7 @@ impl Member {
             busy_since: None,
             given_last: None,
             lending: Lending::default(),
+            refused_last: None,
             handover: Handover::default(),
             wants_commit: false,
             farewell: None,
@@ -287,7 +290,10 @@ impl Member {
     /// When the partition is not this member's, or was another's since the program was given those records.
     pub(crate) fn commit_upto(&mut self, partition: &Partition, next: Offset) -> Result<(), ClientError> {
         if !self.places.finish_upto(partition, next) {
-            return Err(self.refusal(GroupErrorCode::StaleGeneration));
+            // A program that repeats whatever is retriable would do so for ever.
+            let asked = Some((partition.clone(), next));
+            let is_repeated = core::mem::replace(&mut self.refused_last, asked.clone()) == asked;
+            return Err(if is_repeated { self.refusal(GroupErrorCode::UnknownMember) } else { self.lost() });
         }
         self.wants_commit = true;
         Ok(())

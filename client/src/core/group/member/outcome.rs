@@ -135,9 +135,9 @@ impl Member {
 
     /// Partitions are being read, or could not be found.
     pub(crate) fn handle_begun(&mut self, now: Duration, begun: Result<Vec<Begun>, ClientError>) {
-        let Some(begun) = self.answered(now, begun) else { return };
-        // Others may have gone astray meanwhile.
+        // Others may have gone astray meanwhile. After a failure all are still to be looked for, whatever begins next.
         let sought = core::mem::take(&mut self.sought).min(self.astray.len());
+        let Some(begun) = self.answered(now, begun) else { return };
         self.astray.drain(..sought);
         // Whoever comes next begins there, too: what is written until then would be skipped otherwise.
         self.wants_commit |= begun.iter().any(|begun| begun.committed.is_none());
@@ -190,9 +190,14 @@ impl Member {
         let told = match outcome {
             Ok(results) => {
                 self.times.attempts = 0;
-                request.offsets.iter().for_each(|offset| self.places.note_committed(offset));
-                let failed = results.into_iter().find_map(GroupErrorCode::from_number);
-                failed.map_or(Ok(()), |code| Err(self.refusal(code)))
+                // Offsets of deleted topics were not sent, so a result does not say which one it is of.
+                if let Some(code) = results.into_iter().find_map(GroupErrorCode::from_number) {
+                    self.drop_yielded(now, true);
+                    Err(self.refusal(code))
+                } else {
+                    request.offsets.iter().for_each(|offset| self.places.note_committed(offset));
+                    Ok(())
+                }
             }
             Err(error) if error.may_pass() => {
                 let is_rebalancing =

@@ -4,15 +4,16 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupErrorCode, GroupResponse, GroupResults, JoinGroupResponse, JoinedGroupMember,
     SyncGroupResponse,
 };
 
 use super::{Counted, Member, Task, Terms};
+use crate::core::Record;
 use crate::core::group::{Begun, Partition};
-use crate::error::ClientError;
+use crate::error::{ClientError, Fault};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -223,6 +224,63 @@ fn a_partition_that_goes_astray_while_another_is_looked_for_is_looked_for_next()
     assert_eq!(desk.next(), Task::Begin(vec![(partition(1), Some(Offset(10)))]));
     desk.member.handle_begun(desk.now, Ok(vec![begun(1)]));
     assert!(!matches!(desk.next(), Task::Begin(_)));
+}
+
+#[test]
+fn a_search_that_has_failed_is_not_settled_by_what_begins_next() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    desk.member.go_astray(partition(0));
+    let search = Task::Begin(vec![(partition(0), Some(Offset(10)))]);
+    assert_eq!(desk.next(), search);
+    desk.member.handle_begun(desk.now, Err(ClientError::ConnectionLost { request: "offsets" }));
+    // As after a rebalance that brings nothing new.
+    desk.begin(&[]);
+    assert_eq!(desk.next(), search);
+}
+
+#[test]
+fn a_commit_that_is_refused_for_a_partition_is_still_to_be_made() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    desk.member.give(desk.now, &partition(0), Offset(12));
+    desk.member.commit();
+    let (request, offsets) = desk.commit();
+    let results = GroupResults { error: 0, results: vec![GroupErrorCode::UnknownPartition.number()] };
+    assert!(desk.member.handle_committed(desk.now, &request, Ok(results)).unwrap().is_err());
+    desk.member.commit();
+    assert_eq!(desk.commit().1, offsets);
+}
+
+#[test]
+fn a_loop_that_repeats_a_commit_while_it_is_retriable_ends() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    let faults =
+        [5, 5, 6].map(|next| desk.member.commit_upto(&partition(7), Offset(next)).unwrap_err().fault());
+    assert_eq!(faults, [Fault::Retriable, Fault::Caller, Fault::Retriable]);
+}
+
+#[test]
+fn a_record_that_waits_its_turn_does_not_take_too_long() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    let (topic, partition) = partition(0);
+    let record = Record {
+        topic,
+        partition,
+        offset: Offset(10),
+        timestamp: TimestampMs(0),
+        key: None,
+        value: None,
+        headers: Vec::new(),
+    };
+    let loan = desk.member.lend(desk.now, &record, Offset(11));
+    let later = desk.now + 1_000 * SECOND;
+    desk.member.set_begun(&loan, None);
+    assert!(!desk.member.is_overdue(later));
+    desk.member.set_begun(&loan, Some(later));
+    assert_eq!([299, 300].map(|seconds| desk.member.is_overdue(later + seconds * SECOND)), [false, true]);
 }
 
 #[test]
