@@ -28,7 +28,9 @@ async fn run(brokers: &str, stop: impl Future) -> Result<(), Box<dyn Error>> {
         joined = join => joined?,
         _ = &mut stop => return Ok(()),
     };
-    let dead = DeadLetters::new(client.producer(ProducerConfig::default()), "orders.dead", GROUP);
+    // A letter is larger than its record. Its topic needs as much: --config max.message.bytes=2097152.
+    let letters = ProducerConfig { record_bytes_max: 2 << 20, ..ProducerConfig::default() };
+    let dead = DeadLetters::new(client.producer(letters), "orders.dead", GROUP);
     let work = |order: Record| {
         let dead = dead.clone();
         async move {

@@ -6,6 +6,7 @@
 mod connection;
 mod error;
 mod pipe;
+mod pulses;
 mod reconnect;
 mod stop;
 mod working;
@@ -27,6 +28,7 @@ use crate::traffic::{Load, Pace, Schedule, Traffic};
 pub(crate) use connection::{Begins, ConsumerLink};
 use connection::{Connection, Role, take_answered};
 pub use error::LoopError;
+use pulses::Pulses;
 use reconnect::Reconnector;
 pub use stop::Stop;
 use working::Working;
@@ -465,13 +467,14 @@ impl<'a> Client<'a> {
         let connection = &mut self.connections[index];
         let Role::Consuming { protocol, reader } = &mut connection.role else { return Ok(()) };
         let (state, ledger, run) = (&mut self.readers[*reader], &mut self.ledger, self.run);
-        let (key_bytes, mut records) = (self.traffic.key_bytes(), 0);
+        let (key_bytes, consumer, mut done) = (self.traffic.key_bytes(), connection.consumer, None);
+        let mut working = self.working.as_mut().filter(|_| state.part.measured);
         connection.pipe.take_messages(|bytes, out| {
             let mut foreign = None;
             let taken = protocol.parse(bytes, out, &mut |partition, value| {
-                records += 1;
+                done = working.as_mut().map(|working| working.handle_record(now, consumer));
                 let stamp = Stamp::read(value).filter(|stamp| stamp.run == run);
-                if !stamp.is_some_and(|stamp| state.handle_record(&stamp, key_bytes, now, ledger)) {
+                if !stamp.is_some_and(|stamp| state.handle_record(&stamp, key_bytes, (now, done), ledger)) {
                     foreign = Some(((partition.topic, partition.index), value.len()));
                 }
             })?;
@@ -480,8 +483,8 @@ impl<'a> Client<'a> {
                 None => Ok(taken),
             }
         })?;
-        if let Some(working) = self.working.as_mut().filter(|_| records > 0 && state.part.measured) {
-            working.handle_records(now, self.ends, (connection.consumer, index), records);
+        if let Some((working, done)) = working.zip(done) {
+            working.hold(done, index);
             return Ok(());
         }
         self.flush(index)
@@ -506,7 +509,13 @@ impl ReaderState {
     }
 
     /// `false` when the run has no such stream.
-    fn handle_record(&mut self, stamp: &Stamp, key_bytes: u64, now: u64, ledger: &mut Ledger) -> bool {
+    fn handle_record(
+        &mut self,
+        stamp: &Stamp,
+        key_bytes: u64,
+        (now, done): (u64, Option<u64>),
+        ledger: &mut Ledger,
+    ) -> bool {
         let bytes = key_bytes + u64::from(stamp.value_bytes);
         self.latest = now;
         self.bytes += bytes;
@@ -515,7 +524,10 @@ impl ReaderState {
             self.caught_up = Some((now - began, self.bytes));
         }
         if self.part.measured {
-            ledger.handle_consumed(stamp.due, now, bytes);
+            match done {
+                None => ledger.handle_consumed(stamp.due, now, bytes),
+                Some(done) => ledger.handle_worked_off(stamp.due, (now, done), bytes),
+            }
         }
         self.reader.handle_record(stamp.stream, stamp.sequence)
     }
@@ -550,40 +562,6 @@ impl ReaderState {
             caught_up: self.caught_up,
             read_back,
         }
-    }
-}
-
-/// Tells of a run once a second.
-struct Pulses<'a> {
-    tell: &'a mut dyn FnMut(Pulse),
-    planned: f64,
-    latest: u64,
-    acknowledged_records: u64,
-}
-
-impl<'a> Pulses<'a> {
-    const EVERY: u64 = 1_000_000_000;
-
-    fn new(ends: u64, tell: &'a mut dyn FnMut(Pulse)) -> Self {
-        Self { tell, planned: ends as f64 / 1e9, latest: 0, acknowledged_records: 0 }
-    }
-
-    fn poll(&mut self, now: u64, ledger: &Ledger) {
-        if now - self.latest < Self::EVERY {
-            return;
-        }
-        let records = ledger.acknowledged_records;
-        let summary = ledger.send_to_ack.summary();
-        (self.tell)(Pulse {
-            elapsed: now as f64 / 1e9,
-            planned: self.planned,
-            acknowledged_records: records,
-            records_per_second: (records - self.acknowledged_records) as f64 * 1e9
-                / (now - self.latest) as f64,
-            p50_us: summary.p50_us,
-            p99_us: summary.p99_us,
-        });
-        (self.acknowledged_records, self.latest) = (records, now);
     }
 }
 

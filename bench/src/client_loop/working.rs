@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// All of a run. Times are nanoseconds since it began.
 #[derive(Debug)]
 pub(super) struct Working {
-    nanoseconds_a_record: f64,
+    nanoseconds_a_record: u64,
     /// By consumer.
     done_at: BTreeMap<usize, u64>,
     /// Connections whose next request waits, by when it leaves.
@@ -15,20 +15,19 @@ pub(super) struct Working {
 impl Working {
     /// Each works off so many records a second.
     pub(super) fn new(rate: f64) -> Self {
-        Self { nanoseconds_a_record: 1e9 / rate, done_at: BTreeMap::new(), waiting: BTreeSet::new() }
+        Self { nanoseconds_a_record: (1e9 / rate) as u64, done_at: BTreeMap::new(), waiting: BTreeSet::new() }
     }
 
-    /// A consumer got records on a connection, which waits until they are worked off, but not beyond `ends`.
-    pub(super) fn handle_records(
-        &mut self,
-        now: u64,
-        ends: u64,
-        (consumer, connection): (usize, usize),
-        records: u64,
-    ) {
+    /// A consumer got a record. Gives when it is done with it.
+    pub(super) fn handle_record(&mut self, now: u64, consumer: usize) -> u64 {
         let done_at = self.done_at.entry(consumer).or_default();
-        *done_at = now.max(*done_at) + (records as f64 * self.nanoseconds_a_record) as u64;
-        self.waiting.insert((ends.min(*done_at), connection));
+        *done_at = now.max(*done_at) + self.nanoseconds_a_record;
+        *done_at
+    }
+
+    /// A connection asks for more then.
+    pub(super) fn hold(&mut self, until: u64, connection: usize) {
+        self.waiting.insert((until, connection));
     }
 
     /// When the next connection goes on.
@@ -48,16 +47,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_connections_of_one_consumer_share_its_time_until_the_run_ends() {
+    fn each_consumer_does_one_record_after_the_other_and_then_asks_for_more() {
         let mut working = Working::new(1e6);
-        working.handle_records(0, 50_000, (0, 7), 10);
-        working.handle_records(0, 50_000, (0, 8), 10);
-        working.handle_records(0, 50_000, (1, 9), 1_000);
-        assert_eq!(working.poll_done(9_999), None);
-        let mut next = || working.deadline().map(|at| (at, working.poll_done(at)));
-        assert_eq!(
-            [next(), next(), next()],
-            [(10_000, 7), (20_000, 8), (50_000, 9)].map(|(at, id)| Some((at, Some(id))))
-        );
+        let done =
+            [(0, 0), (0, 0), (0, 1), (9_000, 0)].map(|(now, consumer)| working.handle_record(now, consumer));
+        assert_eq!(done, [1_000, 2_000, 1_000, 10_000]);
+        working.hold(10_000, 7);
+        working.hold(1_000, 8);
+        assert_eq!([999, 1_000, 1_000].map(|now| working.poll_done(now)), [None, Some(8), None]);
+        assert_eq!(working.deadline(), Some(10_000));
     }
 }

@@ -160,13 +160,20 @@ impl Ledger {
 
     /// A consumer received a record whose key and value have `bytes`.
     pub(crate) fn handle_consumed(&mut self, due: u64, now: u64, bytes: u64) {
-        if let Some(at) = self.within(now) {
+        self.handle_worked_off(due, (now, now), bytes);
+    }
+
+    /// The same of a consumer that got it `now`, and will be `done` with it later.
+    pub(crate) fn handle_worked_off(&mut self, due: u64, (now, done): (u64, u64), bytes: u64) {
+        if self.within(done).is_some() {
             self.consumed.add(1, bytes);
+        }
+        if let Some(at) = self.within(now) {
             self.series.count_consumed(at, 1);
         }
         if let Some(at) = self.within(due) {
-            self.end_to_end.record(now.saturating_sub(due));
-            self.series.record(Kind::EndToEnd, at, now.saturating_sub(due));
+            self.end_to_end.record(done.saturating_sub(due));
+            self.series.record(Kind::EndToEnd, at, done.saturating_sub(due));
             self.owed.handle_consumed(at);
         }
     }

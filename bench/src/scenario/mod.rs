@@ -73,7 +73,7 @@ pub struct Scenario {
     /// Consumers that share the partitions between them.
     pub consumers: u32,
     /// Records a second that each of them works off: it asks for more only then. `None`: as fast as they come. What is left when the
-    /// time is over is read at full speed.
+    /// time is over is read at once, and booked for when it would have been done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer_rate: Option<f64>,
     /// How many times as many consumers there are: each such set reads everything.

@@ -38,8 +38,13 @@ pub(in crate::cli) struct SaleArguments {
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = within(100..=10_000_000_u32))]
     pub(in crate::cli) rate: u32,
     /// How long each step is measured, in seconds or with a unit.
-    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = parse_duration)]
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = parse_step)]
     pub(in crate::cli) duration: Duration,
+}
+
+fn parse_step(text: &str) -> Result<Duration, String> {
+    let is_sensible = |time: &Duration| (0.1..=3_600.0).contains(&time.as_secs_f64());
+    Some(parse_duration(text)?).filter(is_sensible).ok_or_else(|| "expected 100ms to 1h".to_owned())
 }
 
 /// One line of the result. Latencies count from when a record was due.
@@ -91,7 +96,7 @@ pub(in crate::cli) fn run_steps(
     after: &mut dyn FnMut(Step) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (mut steps, mut runs) = (Vec::new(), Vec::new());
-    for step in Step::ALL.into_iter().take_while(|_| !stop.is_requested()) {
+    for step in Step::ALL {
         let progress = Progress::new(true);
         let mut show = |pulse: Pulse| {
             progress.show(&format!("{}: {}", step.name(), describe_pulse(&pulse)));
@@ -99,6 +104,9 @@ pub(in crate::cli) fn run_steps(
         };
         let outcome = sale.measure(step, stop, &mut show).map_err(|error| measure_failure(&error))?;
         drop(progress);
+        if stop.is_requested() {
+            break;
+        }
         steps.push(Row::new(step, &outcome));
         runs.extend(outcome.sale.into_iter().chain(outcome.others));
         after(step)?;

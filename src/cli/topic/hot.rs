@@ -61,7 +61,8 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
 /// A table, and below it what helps each hot partition.
 pub(in crate::cli) fn text(document: &HotDocument) -> String {
     if document.partitions.is_empty() {
-        return "no partition is hot, and none takes a tenth of what its shard writes\n".to_owned();
+        return "no partition that you may see is hot, or takes a tenth of what its shard writes\n"
+            .to_owned();
     }
     let head =
         ["TOPIC", ">PARTITION", ">NODE", ">SHARD", ">RECORDS/S", ">BYTES/S", ">OF SHARD", "STATE", "KEYS"];

@@ -17,7 +17,7 @@ use crate::core::group::{LeaveError, Line, Lines, Member, Standing};
 use crate::error::ClientError;
 
 /// Records that may wait, for each task.
-const AHEAD_A_TASK: usize = 8;
+const AHEAD_A_TASK: usize = 6;
 
 /// Works on the records of a member with several tasks of tokio.
 ///
@@ -76,7 +76,7 @@ impl WorkerPool {
         Self { tasks, ahead: tasks.saturating_mul(AHEAD_A_TASK), stop_within: Duration::from_secs(4) }
     }
 
-    /// How many records may wait for a task, or for an earlier one with their key [default: 8 for each task]. At that limit no more are
+    /// How many records may wait for a task, or for an earlier one with their key [default: 6 for each task]. At that limit no more are
     /// taken. More of them keep the tasks busy where keys repeat, and make stopping take longer then.
     #[must_use]
     pub const fn ahead(self, records: usize) -> Self {

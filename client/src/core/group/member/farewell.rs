@@ -108,7 +108,12 @@ impl fmt::Display for LeaveError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {
             Some(cause) => write!(out, "leaving group {:?}: {cause}; {}", self.group, self.consequence()),
-            None => write!(out, "leaving group {:?}: {}", self.group, self.consequence()),
+            None => write!(
+                out,
+                "leaving group {:?}: some records were not done in time; {}",
+                self.group,
+                self.consequence()
+            ),
         }
     }
 }
