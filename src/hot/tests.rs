@@ -138,7 +138,7 @@ fn a_spike_takes_nothing_from_what_a_partition_usually_gets_even_on_a_shard_that
 
 #[test]
 fn nobody_is_pushed_back_where_the_load_is_even_or_the_shard_keeps_up_or_it_is_switched_off() {
-    for offered in [&[200, 200, 200, 2][..], &[280, 2], &[20; 40]] {
+    for offered in [&[200, 200, 200, 2][..], &[370, 2], &[20; 40]] {
         let mut shard = Shard::new();
         shard.run(40, offered);
         assert_eq!((shard.hot(), shard.watch.pace()), (vec![], None), "{offered:?}");

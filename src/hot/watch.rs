@@ -22,10 +22,11 @@ const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
 
 /// A loop that works for such a part of the time does not keep up. Nor does one that works for the second part while hardly a batch
 /// finds the shard at ease: it has to wait for its disk in between.
-const BUSY: f64 = 0.8;
+const BUSY: f64 = 0.95;
 const BUSY_IN_QUEUE: f64 = 0.6;
-/// It is at ease while it works no more than so much above what it did before the rush.
+/// It is at ease while it works no more than so much above what it did before the rush, and never beyond the second part.
 const BUSY_MORE_AT_EASE: f64 = 0.25;
+const BUSY_AT_EASE_MAX: f64 = 0.8;
 /// What most batches find ahead of them on a shard that does not keep up; and one in a hundred at most, on one that is at ease.
 const BACKLOG: Backlog = Backlog { unwritten: 2 << 20, uncommitted: 4 << 20 };
 const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256 << 10 };
@@ -191,7 +192,7 @@ impl Watch {
             self.usual_busy += (busy - self.usual_busy) * (f64::from(looks) / 16.0).min(1.0);
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
-        let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY);
+        let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY_AT_EASE_MAX);
         let is_at_ease = has_time && span.behind_any * 100 <= span.work && !span.lacked_room;
         let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
         self.loads.fade(now, seconds, work);
