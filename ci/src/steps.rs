@@ -99,6 +99,8 @@ pub(crate) const STEPS: &[Step] = &[
     check("build", When::Whole, 2400, BUILD),
     // What the workspace's other members ask of shared dependencies must not be needed by who builds the broker alone.
     check("alone", When::Full, 600, &["cargo", "check", "--package", "ringmain"]),
+    // Clippy holds every run to the library of that version; the language and the dependencies only show here.
+    check("oldest-rust", When::Full, 900, &["ci/oldest-rust"]),
     // What others write to the disk could hide a sync that is missing.
     proof("synced", 300, &["synced"]),
     tests("tests", When::Whole, 1800, TESTS).in_company(),
@@ -116,6 +118,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim-cluster", 900, SIM_CLUSTER).politely(),
     proof("failover", 300, FAILOVER).in_company(),
     proof("failover-groups", 120, &["failover", "--groups"]).in_company(),
+    proof("workers", 300, &["failover", "--workers"]).in_company(),
     proof("failover-restart", 120, FAILOVER_RESTART).in_company(),
     proof("kill-9", 300, KILL_9).in_company(),
     proof("kill-9-proxy", 300, KILL_9_PROXY).in_company(),
@@ -176,6 +179,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
     Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },
     Step { when: When::Full, ..proof("http", 600, HTTP) },
+    Step { when: When::Full, ..proof("interop-traces", 600, &["interop", "traces"]) },
     check("release", When::Full, 900, &["cargo", "build", "--release", "--package", "ringmain"]),
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
 ];

@@ -108,6 +108,7 @@ impl ShardHost {
             arrived,
             is_portion,
         }));
+        self.trace_received(arrived);
         let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
         for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
             if is_for_leader && self.is_left_to_others(partition) {
@@ -119,6 +120,9 @@ impl ShardHost {
             {
                 self.handle_produced(now.mono, number, place, Err(error));
                 continue;
+            }
+            if !is_portion {
+                self.push_back(now.mono, from.connection, partition, batch.len());
             }
             let owner = self.owner(partition);
             if owner == here || is_too_large(batch) {
@@ -146,6 +150,7 @@ impl ShardHost {
                     order,
                     sender,
                     batch,
+                    arrived,
                 });
             }
         }
@@ -176,9 +181,10 @@ impl ShardHost {
         let number = self.requests.next_number();
         let mut missing = 0;
         let mut parts = Vec::with_capacity(batches.len());
-        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch }) in
+        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch, arrived }) in
             batches.iter().enumerate()
         {
+            self.trace_received(*arrived);
             let Begun { result, append_time, log_start } = self.produce_for_sender(
                 now,
                 *partition,
@@ -195,7 +201,7 @@ impl ShardHost {
             let waiting = Waiting::RemoteProduce(RemoteProduce { shard, request, parts, missing });
             assert_eq!(self.requests.insert(waiting), number, "its tickets name it");
         } else {
-            let mail = Mail::Produced { request, parts, sent: now.mono };
+            let mail = Mail::Produced { request, parts, pace: self.hot.pace(), sent: now.mono };
             effects.push(Effect::Mail { to: shard, mail });
         }
     }
@@ -226,7 +232,8 @@ impl ShardHost {
         let has_copy = self.catalog.copies(partition).contains(&peer.node);
         let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
-            self.produce_here(
+            self.trace_received(now.mono);
+            self.produce_traced(
                 now,
                 partition,
                 (acks, Order::ByClient, Within::Nothing),
@@ -262,7 +269,8 @@ impl ShardHost {
             && let Some(Waiting::RemoteProduce(producing)) = self.requests.remove(number)
         {
             let RemoteProduce { shard, request, parts, .. } = producing;
-            effects.push(Effect::Mail { to: shard, mail: Mail::Produced { request, parts, sent: now } });
+            let mail = Mail::Produced { request, parts, pace: self.hot.pace(), sent: now };
+            effects.push(Effect::Mail { to: shard, mail });
         }
     }
 
@@ -402,9 +410,12 @@ impl ShardHost {
         };
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
-        let batch = (&header, batch);
+        let (bytes, batch) = (batch.len(), (&header, batch));
         let result = match self.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
-            ProduceOutcome::Waiting => None,
+            ProduceOutcome::Waiting => {
+                self.note_written(now.mono, partition, header.records, bytes);
+                None
+            }
             ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),
             ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.refuse_without_room())),
             ProduceOutcome::Refused(code) => Some(Err(code.into())),

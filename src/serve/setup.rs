@@ -16,7 +16,7 @@ use crate::tls::TlsSettings;
 
 use super::ports::Addresses;
 use super::stop::StopRequests;
-use super::{Beside, Driver, ServeError, ServeOptions, announce, logins, now, run};
+use super::{Beside, Driver, ServeError, ServeOptions, TraceSettings, announce, logins, now, run};
 
 /// Everything that a broker is started with.
 #[derive(Clone, Debug)]
@@ -37,9 +37,11 @@ pub struct Setup {
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
+    pub(super) hot_share: u8,
     pub(super) connection_limits: ConnectionLimits,
     /// Its number is the one that its data directory has, or that a cluster gives it.
     pub(super) takes_any_id: bool,
+    pub(super) traces: Option<TraceSettings>,
 }
 
 /// How a node works with others.
@@ -102,8 +104,10 @@ impl Setup {
             user_rules: None,
             kafka_tls: None,
             rack: None,
+            hot_share: crate::hot::HOT_SHARE_DEFAULT,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             takes_any_id: false,
+            traces: None,
         }
     }
 
@@ -240,6 +244,12 @@ impl Setup {
         Self { tls: Some(settings), ..self }
     }
 
+    /// The same; it sends spans of sampled records to that collector.
+    #[must_use]
+    pub fn with_traces(self, settings: TraceSettings) -> Self {
+        Self { traces: Some(settings), ..self }
+    }
+
     /// The same; its clients can log in, or have to.
     #[must_use]
     pub fn with_logins(self, logins: Demand) -> Self {
@@ -251,6 +261,12 @@ impl Setup {
     #[must_use]
     pub fn with_login_lifetime(self, login_lifetime: Option<Duration>) -> Self {
         Self { login_lifetime, ..self }
+    }
+
+    /// The same; a hot partition that is pushed back gets at least so many percent of what it took unhindered: 1 to 100, 5 by default.
+    #[must_use]
+    pub fn with_hot_share(self, hot_share: u8) -> Self {
+        Self { hot_share, ..self }
     }
 
     /// The same; who shows a certificate is the user that these rules make of its name. Clients show one where [`TlsSettings`] have

@@ -6,8 +6,10 @@
 mod connection;
 mod error;
 mod pipe;
+mod pulses;
 mod reconnect;
 mod stop;
+mod working;
 
 use std::io;
 use std::num::NonZeroU64;
@@ -26,8 +28,10 @@ use crate::traffic::{Load, Pace, Schedule, Traffic};
 pub(crate) use connection::{Begins, ConsumerLink};
 use connection::{Connection, Role, take_answered};
 pub use error::LoopError;
+use pulses::Pulses;
 use reconnect::Reconnector;
 pub use stop::Stop;
+use working::Working;
 
 /// Events taken from the kernel at once.
 const EVENTS_PER_WAIT: usize = 256;
@@ -144,6 +148,7 @@ struct Client<'a> {
     free_since: u64,
     ledger: Ledger,
     readers: Vec<ReaderState>,
+    working: Option<Working>,
     began: Stopwatch,
     /// No record is due at or after this, in nanoseconds since `began`.
     ends: u64,
@@ -196,6 +201,7 @@ impl<'a> Client<'a> {
             free_since: 0,
             ledger: Ledger::new(streams, measured_from, ends),
             readers,
+            working: load.consumer_rate.map(Working::new),
             began: Stopwatch::start(),
             ends,
             drained: ends + nanoseconds(load.drain),
@@ -218,7 +224,7 @@ impl<'a> Client<'a> {
             }
             self.resume_connections()?;
             self.start_consumers()?;
-            let wake = self.send_due()?;
+            let wake = self.send_due()?.min(self.send_worked_off()?);
             let now = self.now();
             if now >= self.ends && (now >= self.drained || self.is_complete()) {
                 return Ok(());
@@ -332,6 +338,15 @@ impl<'a> Client<'a> {
             next = due;
         }
         Ok(next.min(linger))
+    }
+
+    /// Has consumers ask for more that have worked off their records; when to look again.
+    fn send_worked_off(&mut self) -> Result<u64, LoopError> {
+        let now = if self.now() < self.ends { self.now() } else { u64::MAX };
+        while let Some(index) = self.working.as_mut().and_then(|working| working.poll_done(now)) {
+            self.flush(index)?;
+        }
+        Ok(self.working.as_ref().and_then(Working::deadline).unwrap_or(u64::MAX))
     }
 
     /// Sends the requests that a producer has and may send.
@@ -452,12 +467,14 @@ impl<'a> Client<'a> {
         let connection = &mut self.connections[index];
         let Role::Consuming { protocol, reader } = &mut connection.role else { return Ok(()) };
         let (state, ledger, run) = (&mut self.readers[*reader], &mut self.ledger, self.run);
-        let key_bytes = self.traffic.key_bytes();
+        let (key_bytes, consumer, mut done) = (self.traffic.key_bytes(), connection.consumer, None);
+        let mut working = self.working.as_mut().filter(|_| state.part.measured);
         connection.pipe.take_messages(|bytes, out| {
             let mut foreign = None;
             let taken = protocol.parse(bytes, out, &mut |partition, value| {
+                done = working.as_mut().map(|working| working.handle_record(now, consumer));
                 let stamp = Stamp::read(value).filter(|stamp| stamp.run == run);
-                if !stamp.is_some_and(|stamp| state.handle_record(&stamp, key_bytes, now, ledger)) {
+                if !stamp.is_some_and(|stamp| state.handle_record(&stamp, key_bytes, (now, done), ledger)) {
                     foreign = Some(((partition.topic, partition.index), value.len()));
                 }
             })?;
@@ -466,6 +483,10 @@ impl<'a> Client<'a> {
                 None => Ok(taken),
             }
         })?;
+        if let Some((working, done)) = working.zip(done) {
+            working.hold(done, index);
+            return Ok(());
+        }
         self.flush(index)
     }
 
@@ -488,7 +509,13 @@ impl ReaderState {
     }
 
     /// `false` when the run has no such stream.
-    fn handle_record(&mut self, stamp: &Stamp, key_bytes: u64, now: u64, ledger: &mut Ledger) -> bool {
+    fn handle_record(
+        &mut self,
+        stamp: &Stamp,
+        key_bytes: u64,
+        (now, done): (u64, Option<u64>),
+        ledger: &mut Ledger,
+    ) -> bool {
         let bytes = key_bytes + u64::from(stamp.value_bytes);
         self.latest = now;
         self.bytes += bytes;
@@ -497,7 +524,10 @@ impl ReaderState {
             self.caught_up = Some((now - began, self.bytes));
         }
         if self.part.measured {
-            ledger.handle_consumed(stamp.due, now, bytes);
+            match done {
+                None => ledger.handle_consumed(stamp.due, now, bytes),
+                Some(done) => ledger.handle_worked_off(stamp.due, (now, done), bytes),
+            }
         }
         self.reader.handle_record(stamp.stream, stamp.sequence)
     }
@@ -532,40 +562,6 @@ impl ReaderState {
             caught_up: self.caught_up,
             read_back,
         }
-    }
-}
-
-/// Tells of a run once a second.
-struct Pulses<'a> {
-    tell: &'a mut dyn FnMut(Pulse),
-    planned: f64,
-    latest: u64,
-    acknowledged_records: u64,
-}
-
-impl<'a> Pulses<'a> {
-    const EVERY: u64 = 1_000_000_000;
-
-    fn new(ends: u64, tell: &'a mut dyn FnMut(Pulse)) -> Self {
-        Self { tell, planned: ends as f64 / 1e9, latest: 0, acknowledged_records: 0 }
-    }
-
-    fn poll(&mut self, now: u64, ledger: &Ledger) {
-        if now - self.latest < Self::EVERY {
-            return;
-        }
-        let records = ledger.acknowledged_records;
-        let summary = ledger.send_to_ack.summary();
-        (self.tell)(Pulse {
-            elapsed: now as f64 / 1e9,
-            planned: self.planned,
-            acknowledged_records: records,
-            records_per_second: (records - self.acknowledged_records) as f64 * 1e9
-                / (now - self.latest) as f64,
-            p50_us: summary.p50_us,
-            p99_us: summary.p99_us,
-        });
-        (self.acknowledged_records, self.latest) = (records, now);
     }
 }
 

@@ -13,8 +13,8 @@ use crate::target::Acks;
 pub use crate::traffic::Arrivals;
 use crate::traffic::{Load, Pace};
 pub use error::ScenarioError;
-pub(crate) use keys::KeyChooser;
 pub use keys::Keys;
+pub(crate) use keys::{KeyChooser, KeyRoom};
 pub(crate) use record_bytes::LengthChooser;
 pub use record_bytes::RecordBytes;
 
@@ -55,6 +55,9 @@ pub struct Scenario {
     /// How batches are compressed: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     #[serde(with = "codec_name")]
     pub compression: Codec,
+    /// Every record has a header `traceparent`, and so many in a hundred are sampled; `None`: no headers. Ringmain and Kafka only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sampled_percent: Option<f64>,
     /// Which acknowledgement is waited for; a target's URL may say otherwise.
     pub acks: Acks,
     /// Topics of the run's own.
@@ -69,6 +72,10 @@ pub struct Scenario {
     pub producers: u32,
     /// Consumers that share the partitions between them.
     pub consumers: u32,
+    /// Records a second that each of them works off: it asks for more only then. `None`: as fast as they come. What is left when the
+    /// time is over is read at once, and booked for when it would have been done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_rate: Option<f64>,
     /// How many times as many consumers there are: each such set reads everything.
     pub fan_out: u32,
     /// Consumers that begin to read from the start in the middle of the run, beside live traffic.
@@ -95,12 +102,14 @@ impl Default for Scenario {
             batch_records: 1,
             linger_ms: 0.0,
             compression: Codec::None,
+            sampled_percent: None,
             acks: Acks::default(),
             topics: 1,
             partitions: 1,
             replicas: None,
             producers: 1,
             consumers: 0,
+            consumer_rate: None,
             fan_out: 1,
             catch_up_readers: 0,
             idle_connections: 0,
@@ -163,6 +172,11 @@ impl Scenario {
             (self.batch_records > 0, "batch_records", "at least 1"),
             (request_bytes <= 16 << 20, "batch_records", "such that a request has at most 16 MiB"),
             ((0.0..=60_000.0).contains(&self.linger_ms), "linger_ms", "from 0 to 60,000"),
+            (
+                self.sampled_percent.is_none_or(|share| (0.0..=100.0).contains(&share)),
+                "sampled_percent",
+                "from 0 to 100",
+            ),
             ((1..=1_000).contains(&self.topics), "topics", "from 1 to 1,000"),
             ((1..=100_000).contains(&self.partitions), "partitions", "from 1 to 100,000"),
             (self.replicas.is_none_or(|copies| (1..=100).contains(&copies)), "replicas", "from 1 to 100"),
@@ -176,6 +190,11 @@ impl Scenario {
                 self.keys == Keys::None || streams <= STREAMS_MAX,
                 "producers times partitions",
                 "at most 1,048,576 where records have keys",
+            ),
+            (
+                self.consumer_rate.is_none_or(|rate| (1.0..=1e8).contains(&rate)),
+                "consumer_rate",
+                "from 1 to 100,000,000",
             ),
             (self.fan_out > 0, "fan_out", "at least 1"),
             (self.fan_out == 1 || self.consumers > 0, "fan_out", "left out where there are no consumers"),
@@ -235,6 +254,7 @@ impl Scenario {
             warm_up: Duration::from_secs_f64(self.warm_up_seconds),
             measured: Duration::from_secs_f64(self.duration_seconds),
             drain: DRAIN,
+            consumer_rate: self.consumer_rate,
         }
     }
 }

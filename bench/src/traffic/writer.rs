@@ -3,9 +3,11 @@
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::partitioner::partition_for_key;
+use ringmain_wire::trace_context::TraceParent;
 
 use super::Draft;
-use crate::scenario::{KeyChooser, LengthChooser, Scenario};
+use crate::scenario::{KeyChooser, KeyRoom, Keys, LengthChooser, Scenario};
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::target::Records;
 
@@ -17,6 +19,7 @@ const FILLER_BYTES: usize = 1 << 20;
 pub(super) struct Writer {
     run: u64,
     keys: Option<KeyChooser>,
+    kind_of_keys: Keys,
     lengths: LengthChooser,
     random: ChaCha8Rng,
     filler: Vec<u8>,
@@ -24,6 +27,7 @@ pub(super) struct Writer {
     stream: u32,
     next_sequence: u64,
     time: TimestampMs,
+    sampled_percent: Option<f64>,
 }
 
 impl Writer {
@@ -33,6 +37,7 @@ impl Writer {
         Self {
             run,
             keys: scenario.keys.chooser(),
+            kind_of_keys: scenario.keys,
             lengths: scenario.record_bytes.chooser(),
             filler: filler(&mut random, filler_bytes),
             random,
@@ -40,17 +45,23 @@ impl Writer {
             stream: 0,
             next_sequence: 0,
             time: TimestampMs(0),
+            sampled_percent: scenario.sampled_percent,
         }
     }
 
     /// Bytes of each record's key.
     pub(super) fn key_bytes(&self) -> u64 {
-        if self.keys.is_some() { size_of::<u64>() as u64 } else { 0 }
+        if self.keys.is_some() { self.kind_of_keys.spell(0, &mut KeyRoom::default()).len() as u64 } else { 0 }
+    }
+
+    /// Where the key of that number goes, among so many partitions.
+    pub(super) fn partition_of(&self, key: u64, partitions: u32) -> usize {
+        partition_for_key(self.kind_of_keys.spell(key, &mut KeyRoom::default()), partitions).get() as usize
     }
 
     /// The key and the length of one more record.
-    pub(super) fn draw(&mut self) -> (Option<u64>, u32) {
-        let key = self.keys.as_ref().map(|keys| keys.choose(&mut self.random));
+    pub(super) fn draw(&mut self, producer: usize) -> (Option<u64>, u32) {
+        let key = self.keys.as_ref().map(|keys| keys.choose(producer, &mut self.random));
         (key, self.lengths.choose(&mut self.random))
     }
 
@@ -75,17 +86,20 @@ impl Writer {
         // A prime step: the places wander over the whole filler.
         let place = (self.next_sequence as usize).wrapping_mul(4_099) % FILLER_BYTES;
         let body = &self.filler[place..place + value_bytes - head.len()];
-        let key = draft.key.map(key_bytes);
-        self.records.push(self.time, key.as_ref().map(<[u8; 8]>::as_slice), head, body);
+        let mut room = KeyRoom::default();
+        let key = draft.key.map(|key| self.kind_of_keys.spell(key, &mut room));
+        self.records.push(self.time, key, head, body);
+        if let Some(percent) = self.sampled_percent {
+            let span = self.random.next_u64().max(1);
+            let is_sampled = f64::from(span as u32) < percent / 100.0 * 2_f64.powi(32);
+            let trace = u128::from(self.run) << 64 | u128::from(span);
+            self.records.push_parent(TraceParent { trace, span, flags: is_sampled.into() }.to_bytes());
+        }
     }
 
     pub(super) fn records(&self) -> &Records {
         &self.records
     }
-}
-
-pub(super) fn key_bytes(key: u64) -> [u8; 8] {
-    key.to_be_bytes()
 }
 
 /// Sixteen letters by chance: codecs make about half of it, as of much that is sent in practice.
@@ -96,4 +110,31 @@ fn filler(random: &mut ChaCha8Rng, length: usize) -> Vec<u8> {
         *byte = b'a' + (*byte & 15);
     }
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
+
+    use super::*;
+
+    /// Of 10,000 records, how many have a context and how many are sampled.
+    fn contexts(sampled_percent: Option<f64>) -> (usize, usize) {
+        let mut writer = Writer::new(&Scenario { sampled_percent, ..Scenario::default() }, 1);
+        let draft = Draft { due: 0, key: None, value_bytes: 8 };
+        (0..10_000).for_each(|_| writer.write(&draft));
+        let mut batch = BatchBuilder::new(Codec::None);
+        writer.records().append_to(&mut batch);
+        let batch = batch.finish().unwrap();
+        let reader = RecordReader::new(&batch, 0).unwrap();
+        let headers = reader.records().flat_map(|record| record.unwrap().headers);
+        let parents: Vec<_> = headers.map(|(_, value)| TraceParent::parse(value.unwrap()).unwrap()).collect();
+        (parents.len(), parents.iter().filter(|parent| parent.flags == 1).count())
+    }
+
+    #[test]
+    fn all_records_have_a_context_and_a_share_of_them_is_sampled() {
+        assert_eq!([None, Some(0.0), Some(100.0)].map(contexts), [(0, 0), (10_000, 0), (10_000, 10_000)]);
+        assert!(matches!(contexts(Some(1.0)), (10_000, 70..=130)));
+    }
 }

@@ -5,6 +5,9 @@
 
 mod group;
 mod layout;
+mod reading;
+#[cfg(feature = "opentelemetry")]
+mod telemetry;
 mod transactions;
 
 use std::future::Future;
@@ -30,7 +33,7 @@ use crate::driver::{self, Delivered, Start};
 use crate::error::ClientError;
 use crate::security::Security;
 
-pub use self::group::GroupConsumer;
+pub use self::group::{Committer, DeadLetters, GroupConsumer};
 pub use self::transactions::{Transaction, TransactionalProducer};
 
 /// A client of one cluster; see [`driver::Client`].
@@ -55,7 +58,7 @@ pub struct Consumer {
     carrier: Arc<Carrier>,
 }
 
-/// Records one by one, waiting for more as long as it takes; see [`Consumer::records`].
+/// Records one by one, waiting for more until the end of a range or of the client; see [`Consumer::records`].
 #[derive(Debug)]
 pub struct Records {
     records: driver::Records,
@@ -289,6 +292,9 @@ impl Producer {
     /// # Errors
     /// The same.
     pub fn post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
+        if self.producer.has_spans() {
+            return self.carrier.wait(self.producer.post(topic, record));
+        }
         match self.producer.try_post(topic, record) {
             Ok(()) => Ok(()),
             Err(AppendError::Refused(error)) => Err(error),
@@ -303,6 +309,10 @@ impl Producer {
     /// # Errors
     /// The same.
     pub fn send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, ClientError> {
+        if self.producer.has_spans() {
+            let pending = self.carrier.wait(self.producer.send(topic, record))?;
+            return Ok(PendingDelivery { pending, carrier: Arc::clone(&self.carrier) });
+        }
         let pending = match self.producer.try_send(topic, record) {
             Ok(pending) => pending,
             Err(AppendError::Refused(error)) => return Err(error),

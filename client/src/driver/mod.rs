@@ -12,13 +12,18 @@ mod connecting;
 mod consumer;
 mod encryption;
 mod group;
+mod lag;
 mod layout;
 mod metrics;
 mod permissions;
 mod producer;
 mod quotas;
+mod range;
 mod receipt;
 mod records;
+mod spans;
+#[cfg(feature = "opentelemetry")]
+mod telemetry;
 mod transactions;
 mod users;
 
@@ -40,9 +45,11 @@ use crate::error::ClientError;
 use crate::security::{Logins, Security, Tls};
 
 pub use self::consumer::{Consumer, Start};
+pub use self::group::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 pub use self::group::{
     GroupConfig, GroupConsumer, Rebalance, RebalanceKind, assigned_partitions, subscribed_topics,
 };
+pub use self::lag::PartitionLag;
 pub use self::producer::Producer;
 pub use self::receipt::{Delivered, PendingDelivery};
 pub use self::records::Records;
@@ -61,6 +68,7 @@ pub struct Client {
     lifetime: Arc<Lifetime>,
     /// How long this handle asks about groups again that nobody can answer for.
     group_patience: Duration,
+    tracer: spans::Tracer,
 }
 
 impl Client {
@@ -132,7 +140,11 @@ impl Client {
             turned_away: security.voucher().map(|voucher| voucher.turned_away.clone()),
         });
         tokio::spawn(carrier::carry(Arc::clone(&shared)));
-        let client = Self { lifetime: Arc::new(Lifetime { shared }), group_patience: request_timeout };
+        let client = Self {
+            lifetime: Arc::new(Lifetime { shared }),
+            group_patience: request_timeout,
+            tracer: spans::Tracer::default(),
+        };
         client
             .shared()
             .wait_for(|state| match &state.phase {
@@ -162,7 +174,7 @@ impl Client {
     }
 
     /// The same client, whose questions about consumer groups and transactions fail after `patience` where no coordinator can answer
-    /// them. Without that they are asked again until the request times out, in case another node takes over.
+    /// them. Without that they are asked again until the request times out (30 s by default), in case another node takes over.
     #[must_use]
     pub fn with_group_patience(self, patience: Duration) -> Self {
         Self { group_patience: patience, ..self }

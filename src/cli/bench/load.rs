@@ -41,7 +41,7 @@ pub(super) struct LoadFlags {
     /// Length of the values: 1024, a range as 100-2000, or weights as 100:9,10000:1 [default: 1024].
     #[arg(long, value_name = "BYTES")]
     record_bytes: Option<RecordBytes>,
-    /// Keys of the records: none, uniform:COUNT, zipf:COUNT[:EXPONENT] or hot [default: none].
+    /// Keys of the records: none, uniform:COUNT, zipf:COUNT[:EXPONENT], hot, item (hot, as text) or salted-item [default: none].
     #[arg(long, value_name = "KEYS")]
     keys: Option<Keys>,
     /// Records of one request; with --rate, at most [default: 1].
@@ -53,6 +53,10 @@ pub(super) struct LoadFlags {
     /// Compression of the batches: none, gzip, snappy, lz4 or zstd [default: none].
     #[arg(long, short = 'z', value_name = "CODEC")]
     compression: Option<Codec>,
+    /// Give every record a header traceparent, and mark so many in a hundred as sampled; Ringmain and Kafka only [default: no
+    /// headers].
+    #[arg(long, value_name = "PERCENT")]
+    sampled_percent: Option<f64>,
     /// Which acknowledgement is waited for, 1 or all; ?acks= in a target's URL wins over it [default: all].
     #[arg(long, value_name = "ACKS")]
     acks: Option<Acks>,
@@ -71,6 +75,9 @@ pub(super) struct LoadFlags {
     /// Consumers that share the partitions between them [default: 0].
     #[arg(long, value_name = "N")]
     consumers: Option<u32>,
+    /// Records a second that each consumer works off before it asks for more [default: as many as come].
+    #[arg(long, value_name = "N")]
+    consumer_rate: Option<f64>,
     /// Sets of so many consumers: each set reads everything [default: 1].
     #[arg(long, value_name = "N", requires = "consumers")]
     fan_out: Option<u32>,
@@ -139,6 +146,7 @@ impl LoadFlags {
         set(&mut scenario.batch_records, &self.batch_records);
         set(&mut scenario.linger_ms, &self.linger.map(|linger| linger.as_secs_f64() * 1e3));
         set(&mut scenario.compression, &self.compression);
+        scenario.sampled_percent = self.sampled_percent.or(scenario.sampled_percent);
         set(&mut scenario.acks, &self.acks);
         if self.replicas.is_some() {
             scenario.replicas = self.replicas;
@@ -147,6 +155,7 @@ impl LoadFlags {
         set(&mut scenario.partitions, &self.partitions);
         set(&mut scenario.producers, &self.producers);
         set(&mut scenario.consumers, &self.consumers);
+        scenario.consumer_rate = self.consumer_rate.or(scenario.consumer_rate);
         set(&mut scenario.fan_out, &self.fan_out);
         set(&mut scenario.catch_up_readers, &self.catch_up_readers);
         set(&mut scenario.idle_connections, &self.idle_connections);

@@ -11,7 +11,7 @@ use super::orders::Order;
 use crate::cli::arguments::Format;
 use crate::cli::failure::Failure;
 use crate::cli::output::{write_document, write_text};
-use crate::plural::{agreeing, counted};
+use crate::plural::{agreeing, counted, grouped};
 
 /// Columns of a terminal that does not say how many it has.
 const COLUMNS_DEFAULT: usize = 80;
@@ -195,19 +195,6 @@ pub(super) fn percentiles(latencies: &LatencySummary) -> String {
     if known.is_empty() { "not known yet".to_owned() } else { known.join("  ") }
 }
 
-/// A number in groups of three digits.
-fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
 fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
@@ -232,7 +219,7 @@ mod tests {
 
     #[test]
     fn numbers_are_grouped() {
-        assert_eq!([0, 999, 1_000, 1_234_567].map(grouped), ["0", "999", "1,000", "1,234,567"]);
+        assert_eq!([0_u64, 999, 1_000, 1_234_567].map(grouped), ["0", "999", "1,000", "1,234,567"]);
     }
 
     #[test]

@@ -37,6 +37,9 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     ),
     ("throttled_total", "throttled_total", "Requests and new connections that were above a quota."),
     ("throttled_ms", "throttled_seconds_total", "How long connections were to wait for quotas, added up."),
+    ("partitions_hot", "partitions_hot", "Partitions led here that get as much as the shard can take."),
+    ("pushed_back_total", "pushed_back_total", "Times that a producer of a hot partition had to wait."),
+    ("pushed_back_ms", "pushed_back_seconds_total", "How long those were to wait, added up."),
     ("disk_bytes", "disk_bytes", "Size of the disk of the data; only the first shard tells it."),
     ("disk_free_bytes", "disk_free_bytes", "What was free there at most 10 seconds ago."),
     ("storage_faults_total", "storage_faults_total", "Disk errors that the broker survived."),
@@ -109,6 +112,21 @@ const NUMBERS: &[(&str, &str, &str)] = &[
         "certificate_renewal_refused",
         "certificate_renewal_refused",
         "1 while the files of the certificate hold something that cannot be used.",
+    ),
+    (
+        "trace_spans_exported_total",
+        "trace_spans_exported_total",
+        "Spans that the collector took; shard 0 counts them for all.",
+    ),
+    (
+        "trace_spans_dropped_total",
+        "trace_spans_dropped_total",
+        "Spans lost to the limit, a full queue, or a collector that did not take them.",
+    ),
+    (
+        "trace_batches_skipped_total",
+        "trace_batches_skipped_total",
+        "Batches that were not searched for sampled records, because of the limit.",
     ),
     ("tls_handshakes_total", "tls_handshakes_total", "Connections made over TLS, but for those of HTTP."),
     (

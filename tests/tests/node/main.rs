@@ -8,14 +8,20 @@ mod encryption;
 mod generator;
 mod groups;
 mod growth;
+mod hot;
 mod http_logins;
 mod members;
 mod openapi;
+mod outages;
 mod partners;
 mod peers;
+mod ranges;
+mod test_broker;
 mod tls;
+mod traces;
 mod transactions;
 mod web;
+mod workers;
 
 #[expect(dead_code, reason = "the test below calls what its main calls")]
 #[path = "../../../client/examples/order_workers.rs"]

@@ -13,6 +13,7 @@ use super::line::Line;
 use super::{Standing, TransactionalProducer};
 use crate::core::producer::outbox::{Gathered, Outbox};
 use crate::core::{AppendError, ProduceRecord, Topic};
+use crate::driver::spans::SendSpan;
 use crate::driver::{GroupConsumer, since_epoch};
 use crate::error::{ClientError, Fault};
 
@@ -48,7 +49,14 @@ impl<'a> Transaction<'a> {
     /// When the record cannot be produced, or something of the transaction has failed before.
     pub async fn send(&mut self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
         tokio::task::coop::consume_budget().await;
-        let taken = self.take(topic, record).await;
+        let client = &self.producer.line.client;
+        let span = client.has_spans().then(|| SendSpan::begin(client, topic, record));
+        let headers = span.as_ref().map(|span| span.headers(record));
+        let record = headers.as_ref().map_or(*record, |headers| record.headers(headers));
+        let taken = self
+            .take(topic, &record)
+            .await
+            .inspect_err(|error| span.iter().for_each(|span| span.fail(error)));
         self.note(taken)
     }
 
@@ -60,7 +68,7 @@ impl<'a> Transaction<'a> {
     /// [`ClientError::Group`] when the group has rebalanced since the member gave out records whose offsets are in no transaction: others
     /// read them again. Else what the broker answered.
     pub async fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
-        match consumer.offsets_for_transaction() {
+        match consumer.offsets_for_transaction().await {
             Ok(commit) => self.add_offsets(commit).await,
             Err(error) => self.note(Err(error)),
         }
@@ -192,10 +200,11 @@ impl<'a> Transaction<'a> {
         self.has_begun = true;
         // Offsets tend to come last: the records travel meanwhile.
         self.outbox.send_modify(Outbox::hurry);
+        let is_member = !commit.from.member.is_empty();
         let mut unanswered = Unanswered(Some(&self.outbox));
         let added = self.producer.line.commit_offsets(self.producer.holder, commit).await;
         unanswered.0 = None;
-        self.note(added)
+        self.note(if is_member { added.map_err(ClientError::for_member) } else { added })
     }
 
     /// A failure is one of the whole transaction.

@@ -1,5 +1,7 @@
 //! Every setting of a broker: its name in the file, its flag, its unit, its default, and how it is read.
 
+pub(in crate::cli) mod traces;
+
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -387,6 +389,14 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_bool(text).map(drop),
     },
     Key {
+        name: "storage.hot_share",
+        flag: "--hot-share",
+        unit: "percent",
+        default: "5",
+        what: "how much of what it took unhindered a hot partition gets at least beside others; 100 never pushes back",
+        check: |text| crate::cli::number::within(1..=100_u8)(text).map(drop),
+    },
+    Key {
         name: "storage.scrub_rate",
         flag: "--scrub-rate",
         unit: "bytes a second",
@@ -402,6 +412,10 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "how often each shard reads all of its segments",
         check: |text| parse_period(text).map(drop),
     },
+    traces::URL,
+    traces::HEADERS_FILE,
+    traces::CA,
+    traces::RATE,
 ];
 
 impl Key {

@@ -4,15 +4,16 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupErrorCode, GroupResponse, GroupResults, JoinGroupResponse, JoinedGroupMember,
     SyncGroupResponse,
 };
 
 use super::{Counted, Member, Task, Terms};
+use crate::core::Record;
 use crate::core::group::{Begun, Partition};
-use crate::error::ClientError;
+use crate::error::{ClientError, Fault};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -36,6 +37,7 @@ fn terms() -> Terms {
         commit_every: Some(5 * SECOND),
         session_timeout: 45 * SECOND,
         rebalance_timeout: 300 * SECOND,
+        is_eager: false,
     }
 }
 
@@ -225,6 +227,63 @@ fn a_partition_that_goes_astray_while_another_is_looked_for_is_looked_for_next()
 }
 
 #[test]
+fn a_search_that_has_failed_is_not_settled_by_what_begins_next() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    desk.member.go_astray(partition(0));
+    let search = Task::Begin(vec![(partition(0), Some(Offset(10)))]);
+    assert_eq!(desk.next(), search);
+    desk.member.handle_begun(desk.now, Err(ClientError::ConnectionLost { request: "offsets" }));
+    // As after a rebalance that brings nothing new.
+    desk.begin(&[]);
+    assert_eq!(desk.next(), search);
+}
+
+#[test]
+fn a_commit_that_is_refused_for_a_partition_is_still_to_be_made() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    desk.member.give(desk.now, &partition(0), Offset(12));
+    desk.member.commit();
+    let (request, offsets) = desk.commit();
+    let results = GroupResults { error: 0, results: vec![GroupErrorCode::UnknownPartition.number()] };
+    assert!(desk.member.handle_committed(desk.now, &request, Ok(results)).unwrap().is_err());
+    desk.member.commit();
+    assert_eq!(desk.commit().1, offsets);
+}
+
+#[test]
+fn a_loop_that_repeats_a_commit_while_it_is_retriable_ends() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    let faults =
+        [5, 5, 6].map(|next| desk.member.commit_upto(&partition(7), Offset(next)).unwrap_err().fault());
+    assert_eq!(faults, [Fault::Retriable, Fault::Caller, Fault::Retriable]);
+}
+
+#[test]
+fn a_record_that_waits_its_turn_does_not_take_too_long() {
+    let mut desk = Desk::new(terms());
+    desk.read();
+    let (topic, partition) = partition(0);
+    let record = Record {
+        topic,
+        partition,
+        offset: Offset(10),
+        timestamp: TimestampMs(0),
+        key: None,
+        value: None,
+        headers: Vec::new(),
+    };
+    let loan = desk.member.lend(desk.now, &record, Offset(11));
+    let later = desk.now + 1_000 * SECOND;
+    desk.member.set_begun(&loan, None);
+    assert!(!desk.member.is_overdue(later));
+    desk.member.set_begun(&loan, Some(later));
+    assert_eq!([299, 300].map(|seconds| desk.member.is_overdue(later + seconds * SECOND)), [false, true]);
+}
+
+#[test]
 fn a_rebalance_waits_for_the_program_and_commits_what_it_did() {
     let mut desk = Desk::new(terms());
     desk.read();
@@ -317,6 +376,19 @@ fn who_is_thrown_out_commits_nothing_and_joins_as_somebody_new() {
 }
 
 #[test]
+fn a_commit_that_comes_too_late_is_told_as_a_lost_partition_and_not_tried_again() {
+    for code in [GroupErrorCode::StaleGeneration, GroupErrorCode::UnknownMember] {
+        let mut desk = Desk::new(terms());
+        desk.read();
+        desk.member.give(desk.now, &partition(0), Offset(12));
+        desk.member.commit();
+        let (request, _) = desk.commit();
+        assert!(desk.committed(&request, code.number()).unwrap().unwrap_err().is_partition_lost());
+        assert!(matches!(desk.next(), Task::Release { is_lost: true, .. }));
+    }
+}
+
+#[test]
 fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_back() {
     let mut desk = Desk::new(Terms { rebalance_timeout: 20 * SECOND, ..terms() });
     desk.read();
@@ -334,7 +406,7 @@ fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_bac
     assert_eq!(desk.now, began + 20 * SECOND);
     desk.member.handle_released(&[]);
     assert!(matches!(desk.next(), Task::Leave(_)));
-    desk.member.handle_left();
+    desk.member.handle_left(desk.now, None);
     assert_eq!(desk.poll(), Task::Wait(None));
     assert!(desk.member.come_back());
     assert!(matches!(desk.next(), Task::Join(_)));
@@ -444,7 +516,7 @@ fn who_leaves_commits_first_and_who_keeps_its_id_only_ends() {
         desk.committed(&request, 0);
         if leaves {
             assert!(matches!(desk.next(), Task::Leave(_)));
-            desk.member.handle_left();
+            desk.member.handle_left(desk.now, None);
         }
         assert_eq!(desk.next(), Task::End);
         assert_eq!(desk.member.failure(), None);
