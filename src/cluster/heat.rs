@@ -24,18 +24,9 @@ impl ShardHost {
             (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
         let telling = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
-        let mut asked = 0;
-        for peer in telling.flat_map(shards_of).collect::<Vec<_>>() {
-            let Some(cluster) = &mut self.cluster else { break };
-            let (request, due) = (cluster.remote.next_number(), cluster.now + ANSWERED_WITHIN);
-            if self.send_to_any(peer, Some((request, due)), encode(Kind::AskHeat, &AskHeat { request }, []))
-                && let Some(cluster) = &mut self.cluster
-            {
-                cluster.remote.insert(request, peer, due, RemoteRequest::Heat(number));
-                asked += 1;
-            }
-        }
-        asked
+        let peers = telling.flat_map(shards_of).collect();
+        let question = |request| encode(Kind::AskHeat, &AskHeat { request }, []);
+        self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Heat(number))
     }
 
     /// Other nodes of which not all shards are among those that were `heard`.

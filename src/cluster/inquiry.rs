@@ -59,19 +59,9 @@ impl ShardHost {
             let shards = links.shards(node).map_or(0, |all| if topic == TopicId::METADATA { 1 } else { all });
             (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
-        let mut asked = 0;
-        for peer in links.others().flat_map(shards_of).collect::<Vec<_>>() {
-            let Some(cluster) = &mut self.cluster else { break };
-            let (request, due) = (cluster.remote.next_number(), cluster.now + ANSWERED_WITHIN);
-            let frame = encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
-            if self.send_to_any(peer, Some((request, due)), frame)
-                && let Some(cluster) = &mut self.cluster
-            {
-                cluster.remote.insert(request, peer, due, RemoteRequest::Replicas(number));
-                asked += 1;
-            }
-        }
-        asked
+        let peers = links.others().flat_map(shards_of).collect();
+        let question = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
+        self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Replicas(number))
     }
 
     /// Another node asks.

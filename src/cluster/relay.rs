@@ -3,6 +3,8 @@
 //!
 //! Records never go this way. They come to the owner of their partition first, which is connected with the other owners.
 
+use core::time::Duration;
+
 use bytes::Bytes;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::cluster::PartitionReplicas;
@@ -57,6 +59,28 @@ impl ShardHost {
                 .push(carrier, MetadataPost::Relay(RelayPost::Carry { to, request, frame }));
         }
         can
+    }
+
+    /// Sends each of them the `question` of a number of its own, whose answer is `awaited`. Gives how many there was a way to.
+    pub(super) fn ask_each(
+        &mut self,
+        peers: Vec<Peer>,
+        within: Duration,
+        question: impl Fn(u64) -> Vec<Bytes>,
+        awaited: impl Fn() -> RemoteRequest,
+    ) -> usize {
+        let mut asked = 0;
+        for peer in peers {
+            let Some(cluster) = &mut self.cluster else { break };
+            let (request, due) = (cluster.remote.next_number(), cluster.now + within);
+            if self.send_to_any(peer, Some((request, due)), question(request))
+                && let Some(cluster) = &mut self.cluster
+            {
+                cluster.remote.insert(request, peer, due, awaited());
+                asked += 1;
+            }
+        }
+        asked
     }
 
     /// Another node has answered a request of this one, whichever shard has made it.
