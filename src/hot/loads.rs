@@ -85,7 +85,7 @@ impl Loads {
         records: u32,
         bytes: usize,
         sample: &Sample,
-    ) {
+    ) -> &Load {
         let load = self.place_of(now, partition);
         load.rank += work_of(bytes) as f64;
         load.fresh.records += f64::from(records);
@@ -93,6 +93,7 @@ impl Loads {
         load.fresh.bytes += bytes as f64;
         load.keys.add(sample);
         load.written = now;
+        load
     }
 
     fn place_of(&mut self, now: Mono, partition: PartitionId) -> &mut Load {

@@ -37,12 +37,13 @@ struct Shard {
     senders: f64,
     /// Of its time, as so many batches take, goes to readers and copies.
     other_work: u32,
-    ahead: Backlog,
+    /// What the batches of the first partition find, and those of all others.
+    ahead: [Backlog; 2],
 }
 
 impl Shard {
     fn new() -> Self {
-        Self { watch: Watch::new(4), now: Mono(0), senders: 1.0, other_work: 0, ahead: Backlog::default() }
+        Self { watch: Watch::new(4), now: Mono(0), senders: 1.0, other_work: 0, ahead: Default::default() }
     }
 
     /// So many looks, between which partitions 0, 1, … are offered so many batches. Gives how many the first one got done last.
@@ -69,7 +70,7 @@ impl Shard {
                         partition(index),
                         (1, BATCH_BYTES),
                         &Sample::default(),
-                        self.ahead,
+                        self.ahead[usize::from(index > 0)],
                     );
                     self.watch.handle_work(LOOKED_EVERY / CAPACITY);
                 }
@@ -161,11 +162,20 @@ fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
 #[test]
 fn beside_a_queue_that_stays_it_gets_what_was_set() {
     for (percent, batches) in [(5, 14), (50, 140)] {
-        let mut shard = Shard { ahead: Backlog { unwritten: 1 << 20, uncommitted: 0 }, ..Shard::new() };
+        let mut shard = Shard { ahead: [Backlog { unwritten: 1 << 20, uncommitted: 0 }; 2], ..Shard::new() };
         shard.watch.hot_share = percent;
         let done = shard.run(40, &[280, 2]);
         assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
     }
+}
+
+#[test]
+fn large_batches_that_only_others_have_to_wait_for_get_no_more_than_what_was_set() {
+    let mut shard = Shard::new();
+    shard.ahead[1].unwritten = 512 << 10;
+    // Theirs is less than a hundredth of the work for as long as the first has a quarter of the shard.
+    shard.run(60, &[1_000, 1]);
+    assert_eq!(shard.watch.pace().map(|pace| super::whole(pace.work_per_second / 1e6)), Some(5));
 }
 
 #[test]
@@ -175,7 +185,7 @@ fn two_are_found_among_many_and_standing_queues_name_disk_and_copies() {
     shard.run(4, &offered);
     assert_eq!(shard.hot(), [0, 1]);
     for (unwritten, uncommitted, limit) in [(8 << 20, 8 << 20, Limit::Disk), (0, 8 << 20, Limit::Copies)] {
-        let mut shard = Shard { ahead: Backlog { unwritten, uncommitted }, ..Shard::new() };
+        let mut shard = Shard { ahead: [Backlog { unwritten, uncommitted }; 2], ..Shard::new() };
         shard.run(4, &[100]);
         assert_eq!(shard.watch.hot().map(|load| load.heat.unwrap().1).collect::<Vec<_>>(), [limit]);
     }

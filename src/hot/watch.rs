@@ -77,6 +77,10 @@ struct Span {
     behind_disk: u64,
     behind_copies: u64,
     behind_any: u64,
+    /// Batches of partitions that are not hot, and those of them that found more than [`BACKLOG_AT_EASE`]. Large batches that keep to a
+    /// pace never find each other, so only these tell how much they are in the way.
+    others: u64,
+    others_behind: u64,
     /// Producers had to wait for room in memory or log.
     lacked_room: bool,
 }
@@ -132,7 +136,7 @@ impl Watch {
         sample: &Sample,
         ahead: Backlog,
     ) {
-        self.loads.add(now, partition, records, bytes, sample);
+        let is_other = self.loads.add(now, partition, records, bytes, sample).heat.is_none();
         let (work, span) = (work_of(bytes), &mut self.span);
         let above =
             |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
@@ -140,7 +144,10 @@ impl Watch {
         span.work += work;
         span.behind_disk += if disk { work } else { 0 };
         span.behind_copies += if copies { work } else { 0 };
-        span.behind_any += if above(BACKLOG_AT_EASE) == (false, false) { 0 } else { work };
+        let is_behind = above(BACKLOG_AT_EASE) != (false, false);
+        span.behind_any += if is_behind { work } else { 0 };
+        span.others += u64::from(is_other);
+        span.others_behind += u64::from(is_other && is_behind);
     }
 
     pub(super) fn is_due(&self, now: Mono) -> bool {
@@ -193,7 +200,8 @@ impl Watch {
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
         let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY_AT_EASE_MAX);
-        let is_at_ease = has_time && span.behind_any * 100 <= span.work && !span.lacked_room;
+        let has_no_queue = span.behind_any * 100 <= span.work && span.others_behind * 100 <= span.others;
+        let is_at_ease = has_time && has_no_queue && !span.lacked_room;
         let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());

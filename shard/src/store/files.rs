@@ -3,7 +3,7 @@
 //! Where a former log file was kept, the next one is that file under another name, as it is: groups say which file they
 //! belong to. Nothing has to be allocated, written or discarded then. Otherwise a new one is made of zeroes, because a synced write
 //! to a block that was never written takes twice as long. Only a log that gets large batches without a pause does without them: they would
-//! take half of what the disk can do.
+//! take half of what the disk can do. That is no reason while their producers are pushed back.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -49,6 +49,8 @@ pub(super) struct Preparation {
     allocated: [Option<u32>; 2],
     /// The filesystem has not refused that.
     can_allocate: bool,
+    /// See [`Store::set_paced`].
+    is_paced: bool,
 }
 
 #[derive(Debug)]
@@ -101,6 +103,7 @@ impl Preparation {
             is_reduced: false,
             allocated: [None; 2],
             can_allocate: true,
+            is_paced: false,
         }
     }
 
@@ -375,6 +378,12 @@ impl Preparation {
 }
 
 impl Store {
+    /// Whether large batches are held to a pace for the sake of others. The disk has time to spare then, and what counts is how long a
+    /// small write takes.
+    pub fn set_paced(&mut self, is_paced: bool) {
+        self.preparation.is_paced = is_paced;
+    }
+
     /// Has the log files made that it wants.
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.preparation.handle_time(now, effects);
@@ -386,12 +395,17 @@ impl Store {
             self.preparation.start(file, path, effects);
         }
         let (wanted_bytes, file_bytes) = (self.commit.prepared_bytes_wanted(), self.config.commit.file_bytes);
-        if self.sharing.is_busy() && self.preparation.can_allocate && !self.preparation.is_held_up() {
+        let is_bulk = self.sharing.is_bulk() && !self.preparation.is_paced;
+        if is_bulk
+            && self.sharing.is_busy()
+            && self.preparation.can_allocate
+            && !self.preparation.is_held_up()
+        {
             // Late, so that zeroes can still be written if the load ends.
             if wanted_bytes >= file_bytes / 2 {
                 self.preparation.allocate(effects);
             }
-        } else if !self.sharing.is_bulk()
+        } else if !is_bulk
             && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
         {
             // Small batches would be slow until it is full.
