@@ -143,11 +143,14 @@ fn a_topic_that_is_gone_is_no_reason_to_complain() {
 }
 
 #[test]
-fn a_topic_that_was_there_before_is_left_alone() {
-    let (address, stored) = start_broker(Honesty::Taken);
-    let refused = measured(&measurement(&address.to_string(), scenario()), &Stop::default()).unwrap_err();
-    assert!(matches!(&refused, MeasureError::Target(TargetError::Refused { .. })), "{refused}");
-    assert!(!stored.lock().unwrap().deleted);
+fn a_topic_that_was_there_before_or_not_allowed_is_left_alone_and_one_that_may_be_there_is_deleted() {
+    use ringmain_wire::native::errors::ErrorCode::{TimedOut, TopicExists, Unsupported};
+    for code in [TopicExists, Unsupported, TimedOut] {
+        let (address, stored) = start_broker(Honesty::CreatesNone(code));
+        let refused = measured(&measurement(&address.to_string(), scenario()), &Stop::default()).unwrap_err();
+        assert!(matches!(&refused, MeasureError::Target(TargetError::Refused { .. })), "{refused}");
+        assert_eq!(stored.lock().unwrap().deleted, code == TimedOut, "{code:?}");
+    }
 }
 
 #[test]

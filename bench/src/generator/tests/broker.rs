@@ -30,8 +30,8 @@ pub(super) enum Honesty {
     Swaps,
     /// Refuses every third batch.
     Refuses,
-    /// Has every topic already.
-    Taken,
+    /// Refuses to create a topic, with this code.
+    CreatesNone(ErrorCode),
     /// Is gone with the fifth batch.
     Dies,
 }
@@ -135,9 +135,9 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, honesty: Honesty, port: u16)
             let create: CreateTopicRequest = frame::decode(request.body).unwrap();
             assert_eq!(create.partitions as usize, PARTITIONS);
             stored.topic = Some(create.name);
-            if honesty == Honesty::Taken {
+            if let Honesty::CreatesNone(code) = honesty {
                 let (api, correlation) = (request.header.api, request.header.correlation);
-                return frame::encode_error(api, correlation, ErrorCode::TopicExists, "it is there").to_vec();
+                return frame::encode_error(api, correlation, code, "not here").to_vec();
             }
             let partition = |index| PartitionMetadata {
                 index: PartitionIndex(index),

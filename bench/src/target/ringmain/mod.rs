@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, TopicId};
-use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::errors::{Blame, ErrorCode};
 use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, Frame, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{
     ConfigEntry, CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, ErrorBody, HelloRequest,
@@ -164,8 +164,9 @@ impl Target for Ringmain {
             validate_only: false,
         };
         let topic = self.nodes[0].session.create_topic(request);
-        // Unless there was one before it may be there, and has to be deleted.
-        if !is_refused_with(&topic, ErrorCode::TopicExists) {
+        // Unless the request itself was refused it may be there, and has to be deleted.
+        let mut for_good = ErrorCode::ALL.iter().filter(|code| code.blame() == Blame::Caller);
+        if !for_good.any(|&code| is_refused_with(&topic, code)) {
             self.created.push(name.to_owned());
         }
         let topic = topic?;
