@@ -39,7 +39,7 @@ pub(crate) enum Company {
 pub(crate) enum When {
     /// Every run.
     Always,
-    /// `--quick` only: a full run has a step that covers it.
+    /// `--quick` only: `--full` has a step that covers it.
     Quick,
     /// Every run but `--quick`.
     Whole,
@@ -104,13 +104,10 @@ pub(crate) const STEPS: &[Step] = &[
     // What others write to the disk could hide a sync that is missing.
     proof("synced", 300, &["synced"]),
     tests("tests", When::Whole, 1800, TESTS).in_company(),
-    check(
-        "docs",
-        When::Always,
-        600,
-        &["RUSTDOCFLAGS=-D warnings", "cargo", "doc", "--workspace", "--no-deps"],
-    )
-    .in_company(),
+    // It reads every dependency once more, which takes a sixth of a whole run: there, only what users of the client read is built.
+    check("docs", When::Quick, 600, ALL_DOCS),
+    check("client-docs", When::Whole, 600, CLIENT_DOCS).in_company(),
+    check("all-docs", When::Full, 600, ALL_DOCS).in_company(),
     proof("siege", 300, SIEGE).in_company(),
     // It mostly waits, so those that only compute stand behind it. The first time, clients are installed.
     proof("interop", 900, INTEROP).in_company(),
@@ -191,6 +188,11 @@ const BUILD: &[&str] =
 
 /// With the same compiler, or all would be built anew.
 const TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--no-fail-fast"];
+
+const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
+const CLIENT_DOCS: &[&str] =
+    &[DOCS_DENYING, "cargo", "doc", "--package", "ringmain-client", "--all-features", "--no-deps"];
+const DOCS_DENYING: &str = "RUSTDOCFLAGS=-D warnings";
 
 const LINTING: &str = "RUSTC_WORKSPACE_WRAPPER=ci/compile";
 /// How `cargo clippy` hands over `-D warnings`.
