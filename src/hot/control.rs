@@ -2,9 +2,10 @@
 
 /// They begin with such a part of what they got done unhindered.
 const FIRST_PART: f64 = 0.1;
-/// They always get so much more than was usual for them, to work off what a spike has left; but only up to such a part of that.
+/// They always get so much more than was usual for them, to work off what a spike or a stall of the disk has left.
 const ABOVE_USUAL: f64 = 1.25;
-const USUAL_PART_MAX: f64 = 0.8;
+/// The disk has time to spare while they may be held to such a part of what they got done.
+const SPARING_PART: f64 = 1.0 / 3.0;
 /// From look to look.
 const RISE: f64 = 1.04;
 const FALL: f64 = 0.85;
@@ -40,9 +41,13 @@ impl Control {
     /// For partitions that got `capacity` done, and `usual` before the rush, on a node of so many shards. They get `least_part` of
     /// the former in any case.
     pub(super) fn new(capacity: f64, usual: f64, least_part: f64, shards: u16) -> Self {
-        let least = (usual * ABOVE_USUAL).min(capacity * USUAL_PART_MAX).max(capacity * least_part);
+        let least = (usual * ABOVE_USUAL).max(capacity * least_part);
         let allowed = least.max(capacity * FIRST_PART);
         Self { allowed, least, capacity, senders: 1.0, shards: f64::from(shards), unused_looks: 0 }
+    }
+
+    pub(super) fn spares_disk(self) -> bool {
+        self.least <= self.capacity * SPARING_PART
     }
 
     pub(super) fn for_each_shard(self) -> f64 {

@@ -103,7 +103,7 @@ impl ShardHost {
         hot.watch.look(now);
         hot.pace = hot.watch.pace();
         hot.pacing.set(now, self.identity.shard, hot.pace);
-        self.store.set_paced(hot.pace.is_some());
+        self.store.set_paced(hot.watch.spares_disk());
         if hot.logged.is_none_or(|logged| now.since(logged) >= LOGGED_EVERY)
             && let Some(&Load { partition, heat: Some((since, limit)), .. }) = hot.watch.hot().next()
             && since == now

@@ -42,6 +42,8 @@ pub(super) struct Load {
     rank: f64,
     /// Since the last look.
     pub(super) fresh: Counts,
+    /// Of those batches, so many have found a queue.
+    pub(super) behind: u64,
     /// Before that, fading; as do the seconds in which it was counted.
     pub(super) past: Counts,
     pub(super) seconds: f64,
@@ -77,23 +79,23 @@ impl Default for Loads {
 }
 
 impl Loads {
-    /// A batch was taken.
+    /// A batch of so many records and bytes was taken, which has found a queue or not.
     pub(super) fn add(
         &mut self,
         now: Mono,
         partition: PartitionId,
-        records: u32,
-        bytes: usize,
+        (records, bytes): (u32, usize),
         sample: &Sample,
-    ) -> &Load {
+        is_behind: bool,
+    ) {
         let load = self.place_of(now, partition);
         load.rank += work_of(bytes) as f64;
         load.fresh.records += f64::from(records);
         load.fresh.batches += 1.0;
         load.fresh.bytes += bytes as f64;
         load.keys.add(sample);
+        load.behind += u64::from(is_behind);
         load.written = now;
-        load
     }
 
     fn place_of(&mut self, now: Mono, partition: PartitionId) -> &mut Load {
@@ -105,6 +107,7 @@ impl Loads {
                 partition,
                 rank: 0.0,
                 fresh: Counts::default(),
+                behind: 0,
                 past: Counts::default(),
                 seconds: 0.0,
                 all_work: 0.0,
@@ -120,7 +123,7 @@ impl Loads {
         let least = cool.min_by(|one, other| one.rank.total_cmp(&other.rank)).expect("few are hot at a time");
         (least.partition, least.fresh, least.past) = (partition, Counts::default(), Counts::default());
         (least.seconds, least.all_work, least.suspicion, least.is_bystander) = (0.0, 0.0, 0, true);
-        least.calm = (0.0, 0.0);
+        (least.behind, least.calm) = (0, (0.0, 0.0));
         least.keys.clear();
         least
     }
@@ -143,6 +146,7 @@ impl Loads {
             if load.suspicion == 0 {
                 load.calm = (load.calm.0 * calm_kept + fresh.work(), load.calm.1 * calm_kept + seconds);
             }
+            load.behind = 0;
             load.rank *= kept;
             load.keys.fade(keys_kept);
         }

@@ -1,7 +1,7 @@
 //! Holds the connections of one shard to the paces that the leaders of hot partitions have set.
 //!
 //! As with quotas, a request is served first, and its connection then waits for all that the producers of that partition owe. So they take
-//! turns, evenly spread in time, however many they are.
+//! turns, evenly spread in time.
 
 use core::time::Duration;
 
@@ -12,7 +12,8 @@ use super::work_of;
 
 /// Partitions of one shard that are hot at a time.
 pub(super) const HOT_MAX: usize = 2;
-/// A connection waits each time that it has sent so much work: small requests are cheaper some at a time.
+/// A connection waits each time that it has sent so much work: small requests are cheaper some at a time. Where there are too many
+/// connections for that, it waits after each request.
 const TURN_WORK: u64 = 64 << 10;
 /// No connection waits longer at a time: it may carry heartbeats, and its client gives up on requests.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -77,7 +78,7 @@ impl Pacing {
         let owed = (lane.free_at.since(now) + cost.min(WAIT_MAX)).min(WAIT_MAX);
         lane.free_at = now + owed;
         *sent += work;
-        if *sent < TURN_WORK {
+        if *sent < TURN_WORK && owed < WAIT_MAX {
             return Duration::ZERO;
         }
         *sent = 0;

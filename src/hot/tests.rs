@@ -170,12 +170,29 @@ fn beside_a_queue_that_stays_it_gets_what_was_set() {
 }
 
 #[test]
-fn large_batches_that_only_others_have_to_wait_for_get_no_more_than_what_was_set() {
-    let mut shard = Shard::new();
-    shard.ahead[1].unwritten = 512 << 10;
-    // Theirs is less than a hundredth of the work for as long as the first has a quarter of the shard.
-    shard.run(60, &[1_000, 1]);
-    assert_eq!(shard.watch.pace().map(|pace| super::whole(pace.work_per_second / 1e6)), Some(5));
+fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more() {
+    for (percent, spares_disk) in [(5, true), (60, false)] {
+        let mut shard = Shard::new();
+        (shard.watch.hot_share, shard.ahead[1].unwritten) = (percent, 512 << 10);
+        let (done, batches) = (shard.run(60, &[1_000, 1]), CAPACITY / 100 * u32::from(percent));
+        assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
+        assert_eq!(shard.watch.spares_disk(), spares_disk);
+    }
+}
+
+#[test]
+fn a_stall_of_the_disk_leaves_no_steady_load_pushed_back_whose_neighbours_always_had_to_wait() {
+    // A load that has lasted for 6 s only is not usual yet.
+    for (looks, waited) in [(400, 512 << 10), (24, 512 << 10), (400, 0)] {
+        let mut shard = Shard::new();
+        shard.ahead[1].unwritten = waited;
+        shard.run(looks, &[80, 2]);
+        let usual = core::mem::replace(&mut shard.ahead, [Backlog { unwritten: 8 << 20, uncommitted: 0 }; 2]);
+        shard.run(5, &[80, 2]);
+        assert!(shard.watch.pace().is_some());
+        shard.ahead = usual;
+        assert_eq!((shard.run(40, &[80, 2]), shard.watch.pace()), (80, None), "{looks} {waited}");
+    }
 }
 
 #[test]
@@ -201,6 +218,7 @@ fn connections_take_turns_at_the_pace_and_none_waits_long() {
     assert_eq!([0, 0, 1, 0].map(|index| wait(now, index, BATCH_BYTES)), [10, 20, 0, 30]);
     assert_eq!(wait(now, 0, 100), 0, "a small request is part of a turn");
     assert_eq!(wait(now, 0, 1 << 30), 2_000);
+    assert_eq!(wait(now, 0, 100), 2_000, "so much is owed that no turn is longer than a request");
     assert_eq!(wait(now + Duration::from_secs(5), 0, BATCH_BYTES), 0, "nobody has told that pace again");
 }
 

@@ -27,9 +27,13 @@ const BUSY_IN_QUEUE: f64 = 0.6;
 /// It is at ease while it works no more than so much above what it did before the rush, and never beyond the second part.
 const BUSY_MORE_AT_EASE: f64 = 0.25;
 const BUSY_AT_EASE_MAX: f64 = 0.8;
-/// What most batches find ahead of them on a shard that does not keep up; and one in a hundred at most, on one that is at ease.
+/// What most batches find ahead of them on a shard that does not keep up; and few, on one that is at ease.
 const BACKLOG: Backlog = Backlog { unwritten: 2 << 20, uncommitted: 4 << 20 };
 const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256 << 10 };
+
+/// Few are such a part, and so many times the part of the others' batches that found as much before the rush.
+const BEHIND_AT_EASE: f64 = 0.01;
+const BEHIND_OF_USUAL: f64 = 1.5;
 
 /// Percent of what they got done unhindered that hot partitions get at least, unless something else is set.
 pub(crate) const HOT_SHARE_DEFAULT: u8 = 5;
@@ -77,10 +81,9 @@ struct Span {
     behind_disk: u64,
     behind_copies: u64,
     behind_any: u64,
-    /// Batches of partitions that are not hot, and those of them that found more than [`BACKLOG_AT_EASE`]. Large batches that keep to a
-    /// pace never find each other, so only these tell how much they are in the way.
-    others: u64,
-    others_behind: u64,
+    /// All batches, and those that found more than the latter.
+    batches: u64,
+    batches_behind: u64,
     /// Producers had to wait for room in memory or log.
     lacked_room: bool,
 }
@@ -93,6 +96,8 @@ pub(super) struct Watch {
     pub(super) hot_share: u8,
     /// How busy the loop was of late while there was no suspicion.
     usual_busy: f64,
+    /// What [`Self::others_behind`] was then.
+    usual_behind: f64,
     shards: u16,
     looked: Mono,
     span: Span,
@@ -109,6 +114,7 @@ impl Watch {
             loads,
             hot_share: HOT_SHARE_DEFAULT,
             usual_busy: 0.0,
+            usual_behind: 0.0,
             shards,
             looked: Mono(0),
             span,
@@ -136,7 +142,6 @@ impl Watch {
         sample: &Sample,
         ahead: Backlog,
     ) {
-        let is_other = self.loads.add(now, partition, records, bytes, sample).heat.is_none();
         let (work, span) = (work_of(bytes), &mut self.span);
         let above =
             |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
@@ -146,8 +151,9 @@ impl Watch {
         span.behind_copies += if copies { work } else { 0 };
         let is_behind = above(BACKLOG_AT_EASE) != (false, false);
         span.behind_any += if is_behind { work } else { 0 };
-        span.others += u64::from(is_other);
-        span.others_behind += u64::from(is_other && is_behind);
+        span.batches += 1;
+        span.batches_behind += u64::from(is_behind);
+        self.loads.add(now, partition, (records, bytes), sample, is_behind);
     }
 
     pub(super) fn is_due(&self, now: Mono) -> bool {
@@ -192,19 +198,33 @@ impl Watch {
                 load.is_bystander = load.suspicion == 0;
             }
         }
+        let behind = self.others_behind(&span);
         if limit.is_some() {
             self.capacity = self.capacity.max(heavy / seconds);
         } else if self.loads.0.iter().all(|load| load.suspicion == 0) {
             self.capacity = 0.0;
-            self.usual_busy += (busy - self.usual_busy) * (f64::from(looks) / 16.0).min(1.0);
+            let weight = (f64::from(looks) / 16.0).min(1.0);
+            self.usual_busy += (busy - self.usual_busy) * weight;
+            self.usual_behind += behind.map_or(0.0, |behind| behind - self.usual_behind) * weight;
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
         let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY_AT_EASE_MAX);
-        let has_no_queue = span.behind_any * 100 <= span.work && span.others_behind * 100 <= span.others;
+        let behind_max = BEHIND_AT_EASE + BEHIND_OF_USUAL * self.usual_behind;
+        let has_no_queue = span.behind_any as f64 <= behind_max * work && behind.unwrap_or(0.0) <= behind_max;
         let is_at_ease = has_time && has_no_queue && !span.lacked_room;
         let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());
+    }
+
+    /// The part of their batches that found a queue, of partitions that neither are hot nor make a third of the work; none if they had no
+    /// batch. Large batches that keep to a pace never find each other, so only this tells how much they are in the way.
+    fn others_behind(&self, span: &Span) -> Option<f64> {
+        let is_large = |load: &&Load| load.heat.is_some() || load.fresh.work() > span.work as f64 / 3.0;
+        let large = || self.loads.0.iter().filter(is_large);
+        let batches = span.batches as f64 - large().map(|load| load.fresh.batches).sum::<f64>();
+        let behind = span.batches_behind - large().map(|load| load.behind).sum::<u64>();
+        (batches > 0.0).then(|| behind as f64 / batches)
     }
 
     /// Begins to push back, goes on with it, or ends it. With nobody else on its shard a hot partition has all of it.
@@ -222,6 +242,11 @@ impl Watch {
 
     pub(super) fn hot(&self) -> impl Iterator<Item = &Load> {
         self.loads.0.iter().filter(|load| load.heat.is_some())
+    }
+
+    /// Whether hot partitions are pushed back so far that the disk has time to spare.
+    pub(super) fn spares_disk(&self) -> bool {
+        self.control.is_some_and(Control::spares_disk)
     }
 
     /// What each shard of the node may let through for the hot partitions of this one, while they are pushed back.

@@ -378,8 +378,8 @@ impl Preparation {
 }
 
 impl Store {
-    /// Whether large batches are held to a pace for the sake of others. The disk has time to spare then, and what counts is how long a
-    /// small write takes.
+    /// Whether large batches are held to a pace that leaves the disk time for zeroes. What counts then is how long the small writes of
+    /// others take.
     pub fn set_paced(&mut self, is_paced: bool) {
         self.preparation.is_paced = is_paced;
     }
