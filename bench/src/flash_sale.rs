@@ -43,7 +43,9 @@ pub struct FlashSale {
 pub enum Step {
     /// Only everybody else.
     NoSale,
-    /// One key, each order a request, one consumer.
+    /// One key, each order a request, as many as the broker takes: on any host, that is more than the leader keeps up with.
+    OneKeyUnlimited,
+    /// That at the rate of the sale, and with one consumer.
     OneKey,
     /// Each producer puts its number behind the key.
     SaltedKey,
@@ -57,8 +59,9 @@ pub enum Step {
 
 impl Step {
     /// In their order.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::NoSale,
+        Self::OneKeyUnlimited,
         Self::OneKey,
         Self::SaltedKey,
         Self::MorePartitions,
@@ -70,6 +73,7 @@ impl Step {
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoSale => "no sale",
+            Self::OneKeyUnlimited => "one key, no limit",
             Self::OneKey => "one key",
             Self::SaltedKey => "salted key",
             Self::MorePartitions => "salted, 1,000 partitions",
@@ -109,6 +113,9 @@ impl FlashSale {
             Scenario { batch_records: (32 << 10) / RECORD_BYTES, linger_ms: 10.0, ..salted.clone() };
         match step {
             Step::NoSale => None,
+            Step::OneKeyUnlimited => {
+                Some(Scenario { rate: None, consumers: 0, consumer_rate: None, ..one_key })
+            }
             Step::OneKey => Some(one_key),
             Step::SaltedKey => Some(salted),
             Step::MorePartitions => Some(Scenario { partitions: 10 * PARTITIONS, ..salted }),
@@ -170,7 +177,8 @@ impl FlashSale {
             command: "ringmain bench flash-sale".to_owned(),
             directory: self.directory.clone(),
             pids: Vec::new(),
-            verify: false,
+            // What no consumer reads is read afterwards, to count what is lost.
+            verify: scenario.consumers == 0,
             stages: false,
         };
         let mut target = target::open(self.url.parse()?, &scenario.produce_options())?;

@@ -23,8 +23,8 @@ Examples:
   ringmain bench flash-sale
   ringmain bench flash-sale --target kafka://127.0.0.1:9092 --rate 50000
 
-100 producers send orders of 200 bytes with one key to a topic of 100 partitions, and a consumer works off a tenth of them. Then come \
-the remedies. Beside each step, everybody else writes 1,000 records a second to another topic. It takes about a minute.")]
+100 producers send orders of 200 bytes with one key to a topic of 100 partitions: first as many as the broker takes, then --rate, of \
+which a consumer works off a tenth. Then come the remedies. Beside each step, everybody else writes 1,000 records a second to another topic. It takes about a minute.")]
 pub(in crate::cli) struct FlashSaleArguments {
     #[command(flatten)]
     sale: SaleArguments,

@@ -47,8 +47,7 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let (SaleArguments { rate, duration }, address) = (&arguments.sale, broker.address());
     let display = Display::new(format);
     let words = format!(
-        "A broker at {address}. First everybody else is measured alone, then beside {} orders a second with one key.\n",
-        grouped(*rate)
+        "A broker at {address}. Everybody else is measured alone, then beside orders with one key, without a limit.\n"
     );
     display.say(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
     let (url, directory) = (format!("ringmain://{address}"), place.existing());
@@ -57,7 +56,10 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let asking = std::cell::Cell::new(None::<JoinHandle<_>>);
     let mut is_asked = false;
     let mut during = |step, pulse: &Pulse| {
-        if step == Step::OneKey && pulse.elapsed >= ASKED_AFTER && !core::mem::replace(&mut is_asked, true) {
+        if step == Step::OneKeyUnlimited
+            && pulse.elapsed >= ASKED_AFTER
+            && !core::mem::replace(&mut is_asked, true)
+        {
             let reach = BrokerArguments::own(address.clone());
             let ask = move || {
                 with_client(&reach, async |client| Ok(client.hot_partitions(HotRequest::default()).await?))
@@ -68,11 +70,12 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let mut after = |_| {
         let Some(asking) = asking.take() else { return Ok(()) };
         let told = HotDocument::new(asking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-        let next = if told.partitions.iter().any(|busy| busy.hot) {
-            "Now each remedy."
+        let kept_up = if told.partitions.iter().any(|busy| busy.hot) {
+            ""
         } else {
-            "The leader has kept up on this host; a higher --rate makes the partition hot. Now each remedy."
+            "On this host the producers were slower than the leader. "
         };
+        let next = format!("{kept_up}Now {} orders a second, and each remedy.", grouped(*rate));
         let words = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&told));
         display.say(&words, &json!({ "event": "topic_hot", "partitions": told.partitions }))
     };
