@@ -49,8 +49,6 @@ pub(super) struct Preparation {
     allocated: [Option<u32>; 2],
     /// The filesystem has not refused that.
     can_allocate: bool,
-    /// See [`Store::set_paced`].
-    is_paced: bool,
 }
 
 #[derive(Debug)]
@@ -103,7 +101,6 @@ impl Preparation {
             is_reduced: false,
             allocated: [None; 2],
             can_allocate: true,
-            is_paced: false,
         }
     }
 
@@ -378,12 +375,6 @@ impl Preparation {
 }
 
 impl Store {
-    /// Whether large batches are held to a pace that leaves the disk time for zeroes. What counts then is how long the small writes of
-    /// others take.
-    pub fn set_paced(&mut self, is_paced: bool) {
-        self.preparation.is_paced = is_paced;
-    }
-
     /// Has the log files made that it wants.
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.preparation.handle_time(now, effects);
@@ -395,7 +386,7 @@ impl Store {
             self.preparation.start(file, path, effects);
         }
         let (wanted_bytes, file_bytes) = (self.commit.prepared_bytes_wanted(), self.config.commit.file_bytes);
-        let is_bulk = self.sharing.is_bulk() && !self.preparation.is_paced;
+        let is_bulk = self.sharing.is_bulk() && !self.is_paced;
         if is_bulk
             && self.sharing.is_busy()
             && self.preparation.can_allocate

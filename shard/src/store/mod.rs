@@ -168,6 +168,8 @@ pub struct Store {
     config: StoreConfig,
     commit: GroupCommit,
     preparation: Preparation,
+    /// See [`Self::set_paced`].
+    is_paced: bool,
     /// Oldest log file that is still open.
     file_oldest: u32,
     residents: Vec<Option<Resident>>,
@@ -221,6 +223,7 @@ impl Store {
         let mut store = Self {
             commit: GroupCommit::new(config.commit.clone()),
             preparation: Preparation::new(config.commit.file_bytes),
+            is_paced: false,
             file_oldest: 0,
             residents: Vec::new(),
             free: Vec::new(),
