@@ -6,6 +6,7 @@ use std::time::Duration;
 use ringmain_client::{Client, ClientError, Endpoint, Security};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE};
+use ringmain_wire::native::hot::{HotRequest, HotResponse};
 use ringmain_wire::native::messages::StatsResponse;
 use tokio::task::JoinSet;
 
@@ -112,7 +113,7 @@ async fn visit_all(
 impl Visit {
     async fn pay(address: &str, security: Security, patience: Duration) -> Result<Self, Failure> {
         let client = connect_to(address, security, patience).await?;
-        let (stats, stages, cluster, drivers, layout, others, open) = tokio::join!(
+        let (stats, stages, cluster, drivers, layout, others, open, hot) = tokio::join!(
             client.stats(),
             client.stages(),
             client.describe_cluster(),
@@ -120,6 +121,7 @@ impl Visit {
             client.layout(false),
             client.other_nodes(),
             open_transactions(&client),
+            client.hot_partitions(HotRequest { this_node_only: true }),
         );
         let mut gaps = Vec::new();
         let stages = told("latencies", stages, &mut gaps).map(|stages| stages.of_all_shards());
@@ -127,12 +129,13 @@ impl Visit {
         let drivers = told("drivers", drivers, &mut gaps).unwrap_or_default();
         let layout = told("racks and moves", layout, &mut gaps);
         let others = told("addresses of other nodes", others, &mut gaps).unwrap_or_default();
+        let hot = told("hot partitions", hot, &mut gaps).map(without_keys);
         let report = stats.map_err(Failure::from).map(|stats| {
             let info = InfoDocument::new(&stats, stages.as_deref(), cluster.as_ref(), &drivers);
             let info = InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info };
             let under_way = layout.unwrap_or_default().under_way;
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
-            Report { stats, health: health.with_transactions(open), info, gaps }
+            Report { stats, health: health.with_transactions(open).with_hot(hot), info, gaps }
         });
         Ok(Self { client, cluster, others, report })
     }
@@ -141,6 +144,12 @@ impl Visit {
         let reported = self.report.as_ref().ok().map(|report| report.stats.node);
         reported.or(self.cluster.as_ref().map(|cluster| cluster.node))
     }
+}
+
+/// Keys are users' data, whoever may read them.
+fn without_keys(mut told: HotResponse) -> HotResponse {
+    told.shards.iter_mut().flat_map(|shard| &mut shard.partitions).for_each(|busy| busy.keys = None);
+    told
 }
 
 /// An answer, if there is one. What a node of an older release cannot be asked is no gap.
@@ -175,7 +184,27 @@ fn folder(cluster: [u8; 16], node: NodeId, seen: &mut Seen) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_wire::native::hot::{BusyPartition, FrequentKey, Heat, ShardHeat};
+
     use super::*;
+
+    #[test]
+    fn a_hot_partition_is_named_without_its_key() {
+        let keys = Some(vec![FrequentKey { head: Some(b"ann".to_vec()), length: 3, share: 1_000 }]);
+        let busy = BusyPartition {
+            topic: "orders".to_owned(),
+            heat: Some(Heat::default()),
+            keys,
+            ..Default::default()
+        };
+        let shards = vec![ShardHeat { partitions: vec![busy], ..Default::default() }];
+        let told = HotResponse { shards, unheard: Vec::new() };
+        let named = |told| {
+            let words = crate::documents::HotDocument::new(told).in_short().concat();
+            (words.contains("orders"), words.contains("ann"))
+        };
+        assert_eq!([named(told.clone()), named(without_keys(told))], [(true, true), (true, false)]);
+    }
 
     #[test]
     fn a_node_is_there_once_and_apart_from_those_of_its_number_in_other_clusters() {
