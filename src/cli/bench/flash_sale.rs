@@ -168,8 +168,19 @@ impl Document {
         } else {
             ""
         };
+        let has = |step| self.steps.iter().any(|row| row.step == step);
+        let unlimited = if has(Step::OneKeyUnlimited) {
+            "With no limit, a broker that pushes back takes fewer orders than it could, for the sake of the others.\n"
+        } else {
+            ""
+        };
+        let slow = if has(Step::OneKey) {
+            "One consumer works off a tenth of the orders: READ P99 is when it would come to them.\n"
+        } else {
+            ""
+        };
         format!(
-            "{} orders a second, {} s a step; {}. Latencies count from when an order was due.\n\n{}{bound}",
+            "{} orders a second, {} s a step; {}. Latencies count from when an order was due.\n\n{}{bound}{unlimited}{slow}",
             count(Some(self.offered_per_second)),
             self.seconds,
             self.acknowledged,
