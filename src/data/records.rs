@@ -86,7 +86,7 @@ impl RecordJudge {
         let mut refused = Refused::of(batch);
         self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
         let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
-            self.sample.offer(record.place, whole.key);
+            self.sample.offer(record.place, whole.key, whole.value);
             self.sieve.look(record.place, &whole.headers);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.place, fault);

@@ -58,7 +58,7 @@ answers! {
         key: OwnedBytes,
         /// How many bytes it has.
         bytes: u32,
-        /// Its part of the partition's records, from 0 to 1.
+        /// Its part of the partition's load, by bytes and batches, from 0 to 1.
         share: f64,
         /// The key as it may be shown to people.
         words: String,
@@ -158,8 +158,8 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     let keys = match busy.keys.as_deref() {
         None => "Who may read the topic is told its keys.".to_owned(),
         Some([]) => "No key stands out.".to_owned(),
-        Some([key, ..]) if key.head.is_none() => format!("{} % of them have no key.", percent(key.share)),
-        Some([key, ..]) => format!("{} % of them have the key {}.", percent(key.share), shown(key)),
+        Some([key, ..]) if key.head.is_none() => format!("{} % of that has no key.", percent(key.share)),
+        Some([key, ..]) => format!("{} % of that has the key {}.", percent(key.share), shown(key)),
     };
     let waits = if heat.is_pushed_back {
         " Its producers are pushed back for the sake of others; see serve --hot-share."
@@ -217,9 +217,10 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
             grouped(busy.bytes_per_second.div_ceil(BATCH_BYTES))
         )
     });
+    let uneven = if salt.is_some() { ", unevenly: some suffixes share a partition" } else { "" };
     let consumers = format!(
         "Add consumers once the records are spread: one member of a group reads this partition, and falls behind if it takes more than \
-         {} µs for a record. {suffixes} members would get about {each} records a second on average, unevenly: some suffixes share a partition.",
+         {} µs for a record. {suffixes} members would get about {each} records a second on average{uneven}.",
         grouped(1_000_000_u64.div_ceil((*records).max(1)))
     );
     // Fewer requests are all that helps a lone shard.
@@ -276,7 +277,7 @@ mod tests {
         assert_eq!(
             busy.words.as_deref().unwrap(),
             "Partition 38 of orders gets as much as the processor of node 3, shard 1 can take. It is written 100,000 records and \
-             31.2 MiB a second. 100 % of them have the key \"sale-item-123\". Its producers are pushed back for the sake of others; see serve --hot-share."
+             31.2 MiB a second. 100 % of that has the key \"sale-item-123\". Its producers are pushed back for the sake of others; see serve --hot-share."
         );
         assert_eq!(names(&busy), ["salted_key", "more_partitions", "batches", "more_consumers"]);
         let numbers = [
@@ -295,6 +296,7 @@ mod tests {
         let busy = sale(Some(vec![key(b"a", 60)]));
         assert_eq!(names(&busy), ["more_partitions", "batches", "more_consumers"]);
         assert!(busy.remedies[0].words.contains("--partitions 200` leaves about 50,000 "), "{busy:?}");
+        assert!(!busy.remedies.iter().any(|remedy| remedy.words.contains("suffix")), "{busy:?}");
         assert_eq!(names(&sale(None)).len(), 4, "who is told no keys is told all remedies");
     }
 

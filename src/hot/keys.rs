@@ -1,14 +1,14 @@
-//! The most frequent keys of a partition, from a few records of each batch.
+//! The keys that make most of a partition's work, from a few records of each batch.
 
 use ringmain_wire::native::hot::FrequentKey;
 
-use super::thousandths;
+use super::{BATCH_WORK, thousandths};
 
 /// Of a longer key only so much is kept.
 const HEAD_BYTES: usize = 64;
 /// Records of a batch that are looked at.
 const SAMPLES_MAX: u32 = 4;
-/// Keys that are counted for a partition: each that has more than one such part of its records is among them.
+/// Keys that are counted for a partition: each that has more than one such part of its work is among them.
 const COUNTED_MAX: usize = 12;
 /// Keys that are told.
 const TOLD_MAX: usize = 5;
@@ -39,7 +39,8 @@ impl Key {
 /// Keys of the batch that was read last.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    keys: [Key; SAMPLES_MAX as usize],
+    /// Each with the bytes of its record's key and value.
+    keys: [(Key, usize); SAMPLES_MAX as usize],
     taken: usize,
     /// The place of the next record that is looked at, and how far apart they are.
     next: u32,
@@ -49,7 +50,7 @@ pub(crate) struct Sample {
 
 impl Default for Sample {
     fn default() -> Self {
-        Self { keys: [Key::NONE; SAMPLES_MAX as usize], taken: 0, next: 0, stride: 1, random: 0 }
+        Self { keys: [(Key::NONE, 0); SAMPLES_MAX as usize], taken: 0, next: 0, stride: 1, random: 0 }
     }
 }
 
@@ -61,13 +62,14 @@ impl Sample {
         (self.taken, self.next) = (0, (self.random >> 8) % self.stride);
     }
 
-    /// The record at that place has this key.
+    /// The record at that place has this key and value.
     #[inline]
-    pub(crate) fn offer(&mut self, place: u32, key: Option<&[u8]>) {
+    pub(crate) fn offer(&mut self, place: u32, key: Option<&[u8]>, value: Option<&[u8]>) {
         if place == self.next
             && let Some(sample) = self.keys.get_mut(self.taken)
         {
-            *sample = key.map_or(Key::NONE, Key::of);
+            *sample =
+                (key.map_or(Key::NONE, Key::of), key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len));
             self.taken += 1;
             self.next = self.next.saturating_add(self.stride);
         }
@@ -77,9 +79,9 @@ impl Sample {
 #[derive(Clone, Copy, Debug)]
 struct Counted {
     key: Key,
-    /// Its records, and those of the keys whose place it has taken.
+    /// Its work, and that of the keys whose place it has taken.
     rank: f64,
-    records: f64,
+    work: f64,
 }
 
 /// Counts keys in constant room: a new one takes the place of the rarest (Space-Saving, by Metwally, Agrawal and El Abbadi).
@@ -87,29 +89,30 @@ struct Counted {
 pub(super) struct FrequentKeys {
     counted: [Counted; COUNTED_MAX],
     used: usize,
-    records: f64,
+    work: f64,
     samples: f64,
 }
 
 impl FrequentKeys {
     pub(super) const NONE: Self = Self {
-        counted: [Counted { key: Key::NONE, rank: 0.0, records: 0.0 }; COUNTED_MAX],
+        counted: [Counted { key: Key::NONE, rank: 0.0, work: 0.0 }; COUNTED_MAX],
         used: 0,
-        records: 0.0,
+        work: 0.0,
         samples: 0.0,
     };
 
     pub(super) fn clear(&mut self) {
-        (self.used, self.records, self.samples) = (0, 0.0, 0.0);
+        (self.used, self.work, self.samples) = (0, 0.0, 0.0);
     }
 
     pub(super) fn add(&mut self, sample: &Sample) {
-        let records = f64::from(sample.stride);
-        for key in &sample.keys[..sample.taken] {
+        for (key, bytes) in &sample.keys[..sample.taken] {
+            // Each stands for those that were passed over, and bears its part of what the batch costs.
+            let work = f64::from(sample.stride) * *bytes as f64 + BATCH_WORK as f64 / sample.taken as f64;
             let counted = self.place_of(key);
-            counted.rank += records;
-            counted.records += records;
-            self.records += records;
+            counted.rank += work;
+            counted.work += work;
+            self.work += work;
             self.samples += 1.0;
         }
     }
@@ -125,7 +128,7 @@ impl FrequentKeys {
         let rarest =
             self.counted[..self.used].iter_mut().min_by(|one, other| one.rank.total_cmp(&other.rank));
         let rarest = rarest.expect("one place is in use at least");
-        (rarest.key, rarest.records) = (*key, 0.0);
+        (rarest.key, rarest.work) = (*key, 0.0);
         rarest
     }
 
@@ -133,9 +136,9 @@ impl FrequentKeys {
     pub(super) fn fade(&mut self, kept: f64) {
         for counted in &mut self.counted[..self.used] {
             counted.rank *= kept;
-            counted.records *= kept;
+            counted.work *= kept;
         }
-        self.records *= kept;
+        self.work *= kept;
         self.samples *= kept;
     }
 
@@ -144,13 +147,12 @@ impl FrequentKeys {
         if self.samples < SAMPLES_MIN {
             return Vec::new();
         }
-        let is_told = |counted: &&Counted| counted.records >= TOLD_SHARE_MIN * self.records;
-        let told =
-            self.counted[..self.used].iter().filter(is_told).map(|Counted { key, records, .. }| {
-                let length = key.mark.map_or(0, |(length, _)| length);
-                let head = key.mark.map(|_| key.head[..HEAD_BYTES.min(length as usize)].to_vec());
-                FrequentKey { head, length, share: thousandths(*records, self.records) }
-            });
+        let is_told = |counted: &&Counted| counted.work >= TOLD_SHARE_MIN * self.work;
+        let told = self.counted[..self.used].iter().filter(is_told).map(|Counted { key, work, .. }| {
+            let length = key.mark.map_or(0, |(length, _)| length);
+            let head = key.mark.map(|_| key.head[..HEAD_BYTES.min(length as usize)].to_vec());
+            FrequentKey { head, length, share: thousandths(*work, self.work) }
+        });
         let mut told: Vec<FrequentKey> = told.collect();
         told.sort_by_key(|key| core::cmp::Reverse(key.share));
         told.truncate(TOLD_MAX);
@@ -167,7 +169,9 @@ mod tests {
         let (mut keys, mut sample) = (FrequentKeys::NONE, Sample::default());
         for batch in 0..batches {
             sample.begin(records);
-            (0..records).for_each(|place| sample.offer(place, key_of(batch * records + place).as_deref()));
+            (0..records).for_each(|place| {
+                sample.offer(place, key_of(batch * records + place).as_deref(), Some(&[7; 1_000]));
+            });
             keys.add(&sample);
         }
         keys.tell()
@@ -187,6 +191,22 @@ mod tests {
     }
 
     #[test]
+    fn few_large_records_outweigh_many_small_ones() {
+        let (mut keys, mut sample) = (FrequentKeys::NONE, Sample::default());
+        let large = vec![7; 100_000];
+        for _ in 0..100 {
+            sample.begin(100);
+            (0..100).for_each(|place| sample.offer(place, None, Some(&[7; 10])));
+            keys.add(&sample);
+            sample.begin(1);
+            sample.offer(0, Some(b"scan"), Some(&large));
+            keys.add(&sample);
+        }
+        let first = keys.tell().remove(0);
+        assert_eq!((first.head.as_deref(), first.share), (Some(&b"scan"[..]), 953));
+    }
+
+    #[test]
     fn no_key_is_named_where_all_differ_or_too_few_were_seen() {
         assert_eq!(told(1_000, 10, |number| Some(number.to_be_bytes().to_vec())), []);
         assert_eq!(told(1, 1_000, |number| Some(number.to_be_bytes().to_vec())), []);
@@ -200,6 +220,6 @@ mod tests {
         let mut found: Vec<_> =
             found.iter().map(|key| (key.head.as_ref().map(Vec::len), key.length, key.share)).collect();
         found.sort_unstable();
-        assert_eq!(found, [(None, 0, 250), (Some(0), 0, 250), (Some(64), 100, 250), (Some(64), 100, 250)]);
+        assert_eq!(found, [(None, 0, 248), (Some(0), 0, 248), (Some(64), 100, 252), (Some(64), 100, 252)]);
     }
 }

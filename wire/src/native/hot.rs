@@ -63,7 +63,7 @@ bodies! {
         pub head: Option<Vec<u8>>,
         /// How many bytes it has.
         pub length: u32,
-        /// Its part of the partition's records, in thousandths.
+        /// Its part of the partition's load, by bytes and batches, in thousandths.
         pub share: u16,
     }
 }
