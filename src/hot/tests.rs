@@ -39,11 +39,20 @@ struct Shard {
     other_work: u32,
     /// What the batches of the first partition find, and those of all others.
     ahead: [Backlog; 2],
+    /// How large they are.
+    bytes: [usize; 2],
 }
 
 impl Shard {
     fn new() -> Self {
-        Self { watch: Watch::new(4), now: Mono(0), senders: 1.0, other_work: 0, ahead: Default::default() }
+        Self {
+            watch: Watch::new(4),
+            now: Mono(0),
+            senders: 1.0,
+            other_work: 0,
+            ahead: Default::default(),
+            bytes: [BATCH_BYTES; 2],
+        }
     }
 
     /// So many looks, between which partitions 0, 1, … are offered so many batches. Gives how many the first one got done last.
@@ -68,7 +77,7 @@ impl Shard {
                     self.watch.handle_batch(
                         self.now,
                         partition(index),
-                        (1, BATCH_BYTES),
+                        (1, self.bytes[usize::from(index > 0)]),
                         &Sample::default(),
                         self.ahead[usize::from(index > 0)],
                     );
@@ -172,7 +181,8 @@ fn beside_a_queue_that_stays_it_gets_what_was_set() {
 #[test]
 fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more() {
     for (percent, spares_disk) in [(5, true), (60, false)] {
-        let mut shard = Shard::new();
+        // Theirs is less than a hundredth of the work.
+        let mut shard = Shard { bytes: [BATCH_BYTES, 100], ..Shard::new() };
         (shard.watch.hot_share, shard.ahead[1].unwritten) = (percent, 512 << 10);
         let (done, batches) = (shard.run(60, &[1_000, 1]), CAPACITY / 100 * u32::from(percent));
         assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
