@@ -9,6 +9,12 @@ use super::entry::{AppendOptions, FlushBound};
 use crate::block::{BLOCK_BYTES, aligned_room, is_whole_blocks, round_up};
 use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes};
 
+/// An entry that takes more than such a part of a chunk gets one that is so many times as large. What is left of a chunk when the next
+/// entry does not fit is memory that nobody counts: with entries of just over half a chunk, as much as they take themselves.
+const LARGE_CHUNK_PARTS: usize = 4;
+/// Blocks whose memory is found at a time, ahead of need.
+const TOUCHED_BLOCKS: usize = 8;
+
 /// A group that will not grow: all but its header is in place.
 #[derive(Debug)]
 pub(super) struct GatheredGroup {
@@ -52,6 +58,10 @@ pub(super) struct Gather {
     chunk: BytesMut,
     /// What of the chunk no closed group has taken. Not its capacity, which depends on where the allocator put it.
     chunk_left: usize,
+    /// A large chunk that was made ahead of need.
+    next_chunk: Option<BytesMut>,
+    /// So many bytes from the front of the chunk on, and on into the next one, are known to have their memory.
+    touched_bytes: usize,
     /// The open group's entries; a group is open if there are any.
     heads: Vec<EntryHead>,
     /// What they ask for; of no meaning without any.
@@ -67,6 +77,8 @@ impl Gather {
             chunk_bytes,
             chunk: BytesMut::new(),
             chunk_left: 0,
+            next_chunk: None,
+            touched_bytes: 0,
             heads: Vec::new(),
             durability: GroupDurability::Synced,
             closed: VecDeque::new(),
@@ -129,6 +141,29 @@ impl Gather {
         }
     }
 
+    /// Whether a full group might have to wait for the kernel to find its memory, in this chunk or the next one.
+    pub(super) fn lacks_memory_ahead(&self) -> bool {
+        self.touched_bytes < 2 * self.group_bytes_max
+    }
+
+    /// Has the kernel find a little more of that memory.
+    pub(super) fn touch_further(&mut self) {
+        for _ in 0..TOUCHED_BLOCKS {
+            if !self.lacks_memory_ahead() {
+                return;
+            }
+            let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
+            let (chunk, place) = match self.touched_bytes.checked_sub(self.chunk_left) {
+                None => (&mut self.chunk, self.touched_bytes),
+                Some(place) => (self.next_chunk.get_or_insert_with(|| aligned_room(large_bytes)), place),
+            };
+            if let Some(place) = place.checked_sub(chunk.len()) {
+                core::hint::black_box(chunk.spare_capacity_mut()[place].write(0));
+            }
+            self.touched_bytes += BLOCK_BYTES;
+        }
+    }
+
     /// The first waiting group; it grows no more.
     pub(super) fn pop_front(&mut self) -> Option<GatheredGroup> {
         if self.closed.is_empty() {
@@ -168,11 +203,22 @@ impl Gather {
     fn open(&mut self, entry_bytes: usize) {
         let needed = group_bytes(1, entry_bytes);
         if needed > self.chunk_left {
-            let bytes = self.chunk_bytes.max(needed);
-            self.chunk = aligned_room(bytes);
-            self.chunk_left = bytes;
+            self.change_chunk(needed);
         }
         self.chunk.put_bytes(0, GROUP_HEADER_BYTES);
+    }
+
+    /// Leaves the rest of the chunk for one of `needed` bytes at least.
+    fn change_chunk(&mut self, needed: usize) {
+        let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
+        if let Some(next) = self.next_chunk.take().filter(|_| needed <= large_bytes) {
+            self.touched_bytes = self.touched_bytes.saturating_sub(self.chunk_left);
+            (self.chunk, self.chunk_left) = (next, large_bytes);
+        } else {
+            let is_large = needed > self.chunk_bytes / LARGE_CHUNK_PARTS;
+            let bytes = if is_large { large_bytes.max(needed) } else { self.chunk_bytes };
+            (self.chunk, self.chunk_left, self.touched_bytes) = (aligned_room(bytes), bytes, 0);
+        }
     }
 
     fn close(&mut self) {
@@ -195,6 +241,7 @@ impl Gather {
         let bytes = self.chunk.split();
         assert!(is_aligned(&bytes) && is_whole_blocks(bytes.len() as u64), "a group outgrew its chunk");
         self.chunk_left -= bytes.len();
+        self.touched_bytes = self.touched_bytes.saturating_sub(bytes.len());
         let directory_position = u32::try_from(directory_position).expect("groups are far below 4 GiB");
         let durability = if heads.is_empty() { GroupDurability::Synced } else { self.durability };
         GatheredGroup { bytes, heads, directory_position, directory_crc, durability }
@@ -203,4 +250,48 @@ impl Gather {
 
 fn is_aligned(bytes: &[u8]) -> bool {
     bytes.as_ptr().addr().is_multiple_of(BLOCK_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+
+    use super::super::entry::bare_head;
+    use super::*;
+    use crate::group::EntryKind;
+
+    const CHUNK_BYTES: usize = 16 * BLOCK_BYTES;
+
+    fn append(gather: &mut Gather, bytes: usize) {
+        let head = bare_head(EntryKind::State, PartitionId::default(), LeaderEpoch(0), Offset::ZERO);
+        gather.append(head, &vec![0xab; bytes], AppendOptions::default());
+    }
+
+    #[test]
+    fn groups_of_any_size_leave_a_quarter_of_their_chunks_unused_at_most() {
+        for blocks in 1..=16 {
+            let (mut gather, mut taken, mut unused) = (Gather::new(CHUNK_BYTES, CHUNK_BYTES), 0, 0);
+            for _ in 0..100 {
+                let left = gather.chunk_left;
+                append(&mut gather, blocks * BLOCK_BYTES - 500);
+                let bytes = gather.pop_front().unwrap().bytes.len();
+                taken += bytes;
+                unused += if bytes > left { left } else { 0 };
+            }
+            assert!(4 * unused <= taken + unused, "{blocks} blocks: {unused} of {taken}");
+        }
+    }
+
+    #[test]
+    fn finding_memory_ahead_comes_to_an_end_and_changes_no_group() {
+        let [mut plain, mut touching] = [(); 2].map(|()| Gather::new(CHUNK_BYTES, CHUNK_BYTES));
+        for bytes in [100, 40_000, 9_000, 60_000, 5 * CHUNK_BYTES, 100, 3 * CHUNK_BYTES, 40_000].repeat(5) {
+            append(&mut plain, bytes);
+            append(&mut touching, bytes);
+            (0..4).for_each(|_| touching.touch_further());
+            assert!(!touching.lacks_memory_ahead());
+            assert_eq!(touching.pop_front().unwrap().bytes, plain.pop_front().unwrap().bytes);
+            assert!(touching.lacks_memory_ahead());
+        }
+    }
 }

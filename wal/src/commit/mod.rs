@@ -447,6 +447,17 @@ impl GroupCommit {
         self.gather.touch_ahead();
     }
 
+    /// Whether nothing is to be written, and a full group might have to wait for the kernel to find its memory.
+    #[must_use]
+    pub fn can_touch_further(&self) -> bool {
+        self.phase == Phase::Open && self.unwritten_bytes() == 0 && self.gather.lacks_memory_ahead()
+    }
+
+    /// Has the kernel find a little of that memory, so that nobody waits for all of it at once.
+    pub fn touch_further(&mut self) {
+        self.gather.touch_further();
+    }
+
     /// The next sync to begin, if one is wanted. To be called after every event, behind [`Self::poll_group`].
     pub fn poll_sync(&mut self, now_ns: u64) -> Option<SyncLog> {
         if self.phase == Phase::Poisoned {
