@@ -289,7 +289,7 @@ pub(super) fn relieve(
 /// Carries a job's operations out, one after the other.
 fn perform(directory: &mut dyn Directory, mut job: SettleJob) -> Result<Settled, DirectoryError> {
     let path = job.path();
-    while let Some(operation) = job.poll() {
+    while let Some(operation) = job.poll(usize::MAX) {
         let mut outcome = FileOutcome::Done;
         match operation {
             FileOperation::CreateDirectory { path } => directory.create_directory(&path)?,

@@ -331,6 +331,17 @@ fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_
 }
 
 #[test]
+fn the_store_knows_of_the_pace_for_as_long_as_there_is_one() {
+    let mut node = node();
+    overload(&mut node);
+    assert_eq!([0, 1].map(|shard| node.shard(shard).store.is_paced()), [true, false]);
+    let other = greet(&mut node, 0);
+    node.pass(Duration::from_secs(3));
+    node.send(other, &produce(&node, OTHERS, 10));
+    assert!(!node.shard(0).store.is_paced());
+}
+
+#[test]
 fn keys_are_told_to_who_may_read_the_topic_and_partitions_to_who_may_see_it() {
     let mut node = node();
     overload(&mut node);

@@ -16,6 +16,7 @@ use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode, WriteSync}
 use crate::event::{FileError, FileOutcome};
 use crate::time::Mono;
 
+use super::paced::PIECE_BYTES;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store};
 
@@ -181,12 +182,15 @@ impl Preparation {
         self.open(file, path, effects);
     }
 
-    /// Goes on with the file until so many `wanted_bytes` of it are there; all of it if records are refused until then.
-    pub(super) fn go_on_until<M>(&mut self, wanted_bytes: u64, effects: &mut Effects<M>) {
+    /// Goes on with the file until so many `wanted_bytes` of it are there; all of it if records are refused until then. No write has
+    /// more than `piece_bytes`.
+    fn go_on_until<M>(&mut self, wanted_bytes: u64, piece_bytes: usize, effects: &mut Effects<M>) {
         if let Step::Pausing(target, written) = &self.step
             && (*written < wanted_bytes || self.is_held_up())
         {
-            let (next, operation) = self.zero(target.clone(), *written, wanted_bytes);
+            let behind =
+                wanted_bytes.saturating_sub(*written).clamp(self.piece_bytes, self.zeroes.len() as u64);
+            let (next, operation) = self.zero(target.clone(), *written, behind.min(piece_bytes as u64));
             self.step = next;
             effects.push(Effect::File { token: StoreToken::Prepare.encode(), operation });
         }
@@ -251,7 +255,7 @@ impl Preparation {
                     FileOperation::Rename { from: target.name().to_owned(), to: target.path.clone() };
                 (Step::Renaming(target), operation)
             }
-            Step::Opening(target) => self.zero(target, 0, 0),
+            Step::Opening(target) => self.zero(target, 0, self.piece_bytes.min(PIECE_BYTES as u64)),
             Step::Zeroing(target, written) if written < target.file.bytes => {
                 self.step = Step::Pausing(target, written);
                 return None;
@@ -315,10 +319,9 @@ impl Preparation {
         self.step = Step::Opening(target);
     }
 
-    /// Goes on behind what is written, in larger pieces if that is less than is wanted by now.
-    fn zero(&self, target: Target, written: u64, wanted_bytes: u64) -> (Step, FileOperation) {
-        let behind = wanted_bytes.saturating_sub(written).clamp(self.piece_bytes, self.zeroes.len() as u64);
-        let chunk = (target.file.bytes - written).min(round_up(behind as usize) as u64);
+    /// Writes about so many `bytes` behind what is written.
+    fn zero(&self, target: Target, written: u64, bytes: u64) -> (Step, FileOperation) {
+        let chunk = (target.file.bytes - written).min(round_up(bytes as usize) as u64);
         let operation = FileOperation::Write {
             file: FileId(target.file.number),
             position: written,
@@ -400,13 +403,17 @@ impl Store {
             && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
         {
             // Small batches would be slow until it is full.
-            self.preparation.go_on_until(u64::MAX, effects);
+            self.preparation.go_on_until(u64::MAX, usize::MAX, effects);
             let has_room = !self.lacks_log(false, self.commit.gathered_bytes() + file_bytes as usize);
             if has_room && !self.is_disk_full() && self.commit.leave_file() {
                 self.sharing.note_left_early();
             }
         } else {
-            self.preparation.go_on_until(wanted_bytes, effects);
+            // The file in use is three quarters full by then.
+            let is_late = wanted_bytes >= file_bytes / 2 * 3 || self.preparation.is_held_up();
+            if let Some(piece_bytes) = self.piece_beside_log(is_late) {
+                self.preparation.go_on_until(wanted_bytes, piece_bytes, effects);
+            }
         }
     }
 }
@@ -426,7 +433,7 @@ mod tests {
 
     fn go_on_until(preparation: &mut Preparation, wanted_bytes: u64) -> Option<FileOperation> {
         let mut effects: Effects<()> = Vec::new();
-        preparation.go_on_until(wanted_bytes, &mut effects);
+        preparation.go_on_until(wanted_bytes, usize::MAX, &mut effects);
         operation(effects)
     }
 
@@ -504,7 +511,7 @@ mod tests {
             preparation.handle_time(Mono(0), &mut effects);
         }
         let ready = loop {
-            preparation.go_on_until(u64::MAX, &mut effects);
+            preparation.go_on_until(u64::MAX, usize::MAX, &mut effects);
             let stepped = preparation.handle_step(Mono(0), Ok(FileOutcome::Done), &mut effects);
             if let Some(file) = stepped.unwrap() {
                 break file;

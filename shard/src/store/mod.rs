@@ -22,6 +22,7 @@ mod limits;
 mod log_starts;
 mod memory;
 mod outcome;
+mod paced;
 mod pending;
 mod pressure;
 mod purge;
@@ -68,6 +69,7 @@ use aging::Arrivals;
 use compaction::Compactions;
 use files::Preparation;
 use kept_room::KeptRoom;
+use paced::Pauses;
 use pending::Pending;
 use reading::{Reading, ReadingConfig};
 use removal::Removal;
@@ -170,6 +172,7 @@ pub struct Store {
     preparation: Preparation,
     /// See [`Self::set_paced`].
     is_paced: bool,
+    pauses: Pauses,
     /// Oldest log file that is still open.
     file_oldest: u32,
     residents: Vec<Option<Resident>>,
@@ -224,6 +227,7 @@ impl Store {
             commit: GroupCommit::new(config.commit.clone()),
             preparation: Preparation::new(config.commit.file_bytes),
             is_paced: false,
+            pauses: Pauses::default(),
             file_oldest: 0,
             residents: Vec::new(),
             free: Vec::new(),
@@ -362,6 +366,7 @@ impl Store {
             self.compaction.deadline(),
             self.kept_room.deadline(),
             self.sparse.deadline(),
+            self.wants_memory_ahead().then(Mono::default),
         ]);
         log.into_iter().chain(beside.filter(|_| !self.closing)).flatten().min()
     }
@@ -446,6 +451,7 @@ impl Store {
         if self.abandoned {
             return self.finish_abandoned(now, effects);
         }
+        self.pauses.note(now.mono, self.commit.unwritten_bytes());
         self.under_way.retry(now.mono, effects);
         self.look_for_kept_room(now.mono, effects);
         if !self.spares_room() {
@@ -466,6 +472,9 @@ impl Store {
         self.start_groups(now, effects);
         self.sync_log(now, effects);
         self.commit.touch_ahead();
+        if self.wants_memory_ahead() {
+            self.commit.touch_further();
+        }
     }
 
     /// The next wait that has ended.

@@ -26,12 +26,6 @@ impl Store {
         self.is_disk_full() || self.is_log_held_up()
     }
 
-    /// Whether large batches are held to a pace that leaves the disk time to spare. What counts then is how long the small writes of
-    /// others take: log files are made of zeroes, and settled records get no new memory.
-    pub fn set_paced(&mut self, is_paced: bool) {
-        self.is_paced = is_paced;
-    }
-
     /// Bytes that a batch finds ahead of it on its way to the disk.
     pub fn unwritten_bytes(&self) -> u64 {
         self.commit.unwritten_bytes()

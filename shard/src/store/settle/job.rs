@@ -150,13 +150,14 @@ impl SettleJob {
         self.extent.base
     }
 
-    /// Bytes that the next operation writes.
-    pub fn next_bytes(&self) -> usize {
-        if self.step == Step::Write { self.left_bytes.min(CHUNK_BYTES) } else { 0 }
+    /// Bytes that the next operation writes, if it may write `piece_bytes`.
+    pub fn next_bytes(&self, piece_bytes: usize) -> usize {
+        if self.step == Step::Write { self.left_bytes.min(piece_bytes).min(CHUNK_BYTES) } else { 0 }
     }
 
-    /// The next operation; nothing else may be under way. None once it is done.
-    pub fn poll(&mut self) -> Option<FileOperation> {
+    /// The next operation; nothing else may be under way. None once it is done. It writes no more than `piece_bytes`, which are whole
+    /// blocks unless they are more than a chunk.
+    pub fn poll(&mut self, piece_bytes: usize) -> Option<FileOperation> {
         let file = self.file;
         let directory = || partition_directory(self.partition);
         Some(match self.step {
@@ -178,7 +179,7 @@ impl SettleJob {
             }
             Step::Write => {
                 let position = self.position - self.position % BLOCK_BYTES as u64;
-                let bytes = self.chunk();
+                let bytes = self.chunk(piece_bytes.min(CHUNK_BYTES));
                 FileOperation::Write { file, position, bytes, sync: WriteSync::Deferred }
             }
             Step::Sync => FileOperation::Sync { file },
@@ -299,9 +300,9 @@ impl SettleJob {
     }
 
     /// The next whole blocks, and moves behind them.
-    fn chunk(&mut self) -> Bytes {
+    fn chunk(&mut self, bytes_max: usize) -> Bytes {
         let front = core::mem::take(&mut self.front);
-        let length = round_up((front.len() + self.left_bytes).min(CHUNK_BYTES));
+        let length = round_up((front.len() + self.left_bytes).min(bytes_max));
         let mut chunk = aligned_room(length);
         chunk.extend_from_slice(&front);
         let mut filled = front.len();

@@ -40,10 +40,14 @@ fn concat(batches: &[TailBatch]) -> Vec<u8> {
 
 /// Carries out all steps on `file`; gives their names in order, writes that follow each other as one.
 fn run(job: &mut SettleJob, file: &mut Vec<u8>) -> Vec<&'static str> {
+    run_in_pieces(job, file, usize::MAX)
+}
+
+fn run_in_pieces(job: &mut SettleJob, file: &mut Vec<u8>, piece_bytes: usize) -> Vec<&'static str> {
     let mut steps = Vec::new();
     loop {
-        let announced = job.next_bytes();
-        let operation = job.poll().expect("not done yet");
+        let announced = job.next_bytes(piece_bytes);
+        let operation = job.poll(piece_bytes).expect("not done yet");
         let (step, outcome) = match operation {
             FileOperation::CreateDirectory { path } => {
                 assert_eq!(path, partition_directory(PARTITION));
@@ -64,7 +68,7 @@ fn run(job: &mut SettleJob, file: &mut Vec<u8>) -> Vec<&'static str> {
             }
             FileOperation::Write { position, bytes, .. } => {
                 assert!(is_whole_blocks(position) && is_whole_blocks(bytes.len() as u64));
-                assert!(bytes.len() <= CHUNK_BYTES && announced <= CHUNK_BYTES && announced > 0);
+                assert!(bytes.len().max(announced) <= CHUNK_BYTES.min(piece_bytes) && announced > 0);
                 let (start, end) = (position as usize, position as usize + bytes.len());
                 file.resize(file.len().max(end), 0);
                 file[start..end].copy_from_slice(&bytes);
@@ -78,7 +82,7 @@ fn run(job: &mut SettleJob, file: &mut Vec<u8>) -> Vec<&'static str> {
             steps.push(step);
         }
         if job.handle(Ok(outcome)).unwrap() {
-            assert!(job.poll().is_none());
+            assert!(job.poll(usize::MAX).is_none());
             return steps;
         }
     }
@@ -86,6 +90,10 @@ fn run(job: &mut SettleJob, file: &mut Vec<u8>) -> Vec<&'static str> {
 
 #[test]
 fn a_segment_holds_its_runs_byte_for_byte() {
+    [usize::MAX, 128 << 10, BLOCK_BYTES].into_iter().for_each(check_runs_in_pieces);
+}
+
+fn check_runs_in_pieces(piece_bytes: usize) {
     let runs: [&[usize]; 5] = [
         &[100, 200],
         &[5_000, 90],
@@ -99,7 +107,7 @@ fn a_segment_holds_its_runs_byte_for_byte() {
         let run_batches = batches(sizes, base);
         base += sizes.len() as i64;
         let mut job = SettleJob::new(FileId(1), PARTITION, open.take(), true, &run_batches, NOW);
-        run(&mut job, &mut file);
+        run_in_pieces(&mut job, &mut file, piece_bytes);
         written.extend(concat(&run_batches));
         let Settled { extent, index } = job.finish();
         assert_eq!((extent.base, extent.end, extent.bytes), (Offset(0), Offset(base), written.len() as u64));
@@ -148,10 +156,10 @@ fn a_failed_step_says_whether_the_file_is_open() {
     for failing in 0..7 {
         let mut job = SettleJob::new(FileId(1), PARTITION, None, false, &run_batches, NOW);
         for _ in 0..failing {
-            job.poll().unwrap();
+            job.poll(usize::MAX).unwrap();
             assert_eq!(job.handle(Ok(FileOutcome::Done)), Ok(false));
         }
-        job.poll().unwrap();
+        job.poll(usize::MAX).unwrap();
         assert_eq!(job.handle(Err(FileError::Full)), Err(FileError::Full));
         assert_eq!(job.is_open(), (3..7).contains(&failing), "step {failing}");
     }
@@ -164,9 +172,9 @@ fn a_block_that_comes_back_short_is_never_written_again() {
     run(&mut job, &mut file);
     let Settled { extent, index } = job.finish();
     let mut job = SettleJob::new(FileId(1), PARTITION, Some((extent, index)), true, &batches(&[300], 1), NOW);
-    job.poll().unwrap();
+    job.poll(usize::MAX).unwrap();
     assert_eq!(job.handle(Ok(FileOutcome::Done)), Ok(false));
-    assert!(matches!(job.poll(), Some(FileOperation::Read { .. })));
+    assert!(matches!(job.poll(usize::MAX), Some(FileOperation::Read { .. })));
     let short = Bytes::copy_from_slice(&file[..100]);
     assert_eq!(job.handle(Ok(FileOutcome::Read(short))), Err(FileError::Short));
 }
@@ -176,7 +184,7 @@ fn clear(errors: &[i32]) -> (Vec<String>, Option<String>, bool) {
     let mut job = SettleJob::new(FileId(1), PARTITION, None, true, &batches(&[100], 7), NOW);
     let (mut tried, mut errors) = (Vec::new(), errors.iter());
     loop {
-        let result = match job.poll().expect("not done yet") {
+        let result = match job.poll(usize::MAX).expect("not done yet") {
             FileOperation::Open { .. } => {
                 tried.push("open".to_owned());
                 errors.next().map_or(Ok(FileOutcome::Done), |&errno| Err(FileError::Failed(errno)))

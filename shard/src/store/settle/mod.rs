@@ -446,16 +446,17 @@ impl Store {
     fn start_steps<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.settling.paused_until = None;
         let pressed = self.is_pressed();
+        let Some(piece_bytes) = self.piece_beside_log(pressed) else { return };
         for (place, running) in self.settling.jobs.iter_mut().enumerate() {
             let Some(running) = running.as_mut().filter(|running| !running.step_under_way) else { continue };
-            let bytes = running.job.next_bytes() as u64;
+            let bytes = running.job.next_bytes(piece_bytes) as u64;
             if let Err(due) = self.settling.bucket.take(now, bytes)
                 && !pressed
             {
                 self.settling.paused_until = Some(due);
                 break;
             }
-            if let Some(operation) = running.job.poll() {
+            if let Some(operation) = running.job.poll(piece_bytes) {
                 running.step_under_way = true;
                 let token = StoreToken::Settle(place as u64).encode();
                 effects.push(Effect::File { token, operation });

@@ -8,6 +8,7 @@ mod flush;
 mod history;
 mod lost_files;
 mod node;
+mod paced;
 mod purge;
 mod replayed;
 mod scrub;

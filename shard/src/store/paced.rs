@@ -1,0 +1,104 @@
+//! Large batches that come with long pauses, or are held to a pace, leave the disk and the loop time to spare. What counts then is how long
+//! the small writes of others take, so whatever need not happen with a large batch happens between two of them, a little at a time.
+
+use core::time::Duration;
+
+use super::Store;
+use crate::time::Mono;
+
+/// Zeroes and settled batches are written in such pieces.
+pub(super) const PIECE_BYTES: usize = 128 << 10;
+/// They wait while the log has more than this to write.
+const LARGE_BYTES: u64 = 64 << 10;
+/// There are long pauses if it had so much for a part of such a time, and for no more than an eighth.
+const JUDGED_EVERY: Duration = Duration::from_millis(250);
+const LARGE_PARTS: u32 = 8;
+
+/// For how much of the time the log has much to write. A follower has nothing else to go by: only leaders know of a pace.
+#[derive(Debug, Default)]
+pub(super) struct Pauses {
+    are_long: bool,
+    judged: Mono,
+    /// For so long since then, up to the last turn.
+    large_for: Duration,
+    /// The last turn, if it had.
+    large_at: Option<Mono>,
+}
+
+impl Pauses {
+    /// A turn ends, in which the log has so much to write.
+    pub(super) fn note(&mut self, now: Mono, unwritten_bytes: u64) {
+        let before = core::mem::replace(&mut self.large_at, (unwritten_bytes > LARGE_BYTES).then_some(now));
+        self.large_for += before.map_or(Duration::ZERO, |before| now.since(before));
+        let passed = now.since(self.judged);
+        let is_much = self.large_for > passed.max(JUDGED_EVERY) / LARGE_PARTS;
+        if passed >= JUDGED_EVERY {
+            self.are_long = !is_much && !self.large_for.is_zero();
+            (self.judged, self.large_for) = (now, Duration::ZERO);
+        } else if is_much {
+            self.are_long = false;
+        }
+    }
+}
+
+impl Store {
+    /// Whether large batches are held to a pace that leaves time to spare. Beyond what holds for long pauses, log files are always made of
+    /// zeroes then, and settled records get no new memory.
+    pub fn set_paced(&mut self, is_paced: bool) {
+        self.is_paced = is_paced;
+    }
+
+    /// As it was [set](Self::set_paced).
+    pub fn is_paced(&self) -> bool {
+        self.is_paced
+    }
+
+    /// How many bytes one write beside the log may have; none if it has to wait until the log has written what it has. What `is_late`
+    /// neither waits nor goes in pieces: producers would soon wait for it.
+    pub(super) fn piece_beside_log(&self, is_late: bool) -> Option<usize> {
+        if !self.has_time() || is_late {
+            return Some(usize::MAX);
+        }
+        (self.commit.unwritten_bytes() <= LARGE_BYTES).then_some(PIECE_BYTES)
+    }
+
+    /// Whether this is the time to have the kernel find memory for the next large batch.
+    pub(super) fn wants_memory_ahead(&self) -> bool {
+        self.has_time() && self.commit.can_touch_further()
+    }
+
+    fn has_time(&self) -> bool {
+        self.is_paced || self.pauses.are_long
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The verdicts after each of so many writes of so many bytes, which take so many of every 10 ms.
+    fn verdicts(pauses: &mut Pauses, now: &mut Mono, writes: usize, bytes: u64, taken_ms: u64) -> Vec<bool> {
+        let mut write = |_| {
+            pauses.note(*now, bytes);
+            pauses.note(*now + Duration::from_millis(taken_ms), 0);
+            *now = *now + Duration::from_millis(10);
+            pauses.are_long
+        };
+        (0..writes).map(&mut write).collect()
+    }
+
+    #[test]
+    fn pauses_are_long_between_rare_large_writes_and_not_between_frequent_or_small_ones() {
+        for (bytes, taken_ms, are_long) in [(500 << 10, 1, true), (500 << 10, 2, false), (4096, 1, false)] {
+            let found = verdicts(&mut Pauses::default(), &mut Mono(0), 100, bytes, taken_ms);
+            assert!(found[25..].iter().all(|&found| found == are_long), "{bytes} {taken_ms}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_rush_ends_them_before_the_next_verdict_is_due() {
+        let (mut pauses, mut now) = (Pauses::default(), Mono(0));
+        verdicts(&mut pauses, &mut now, 26, 500 << 10, 1);
+        assert_eq!(verdicts(&mut pauses, &mut now, 5, 500 << 10, 9), [true, true, true, false, false]);
+    }
+}

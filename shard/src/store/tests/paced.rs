@@ -1,0 +1,115 @@
+//! What a store does beside its log while large batches are held to a pace, or come with long pauses.
+
+use ringmain_wal::commit::GroupCommitConfig;
+
+use super::*;
+use crate::store::paced::PIECE_BYTES;
+use crate::store::token::StoreToken;
+
+const VALUE_BYTES: usize = 300 << 10;
+const FILE_BYTES: u64 = 4 << 20;
+
+fn node(is_paced: bool) -> Node {
+    let settle = SettleConfig { start_bytes: 4 << 20, ..SettleConfig::within(64 << 20, 1 << 30) };
+    let small = store_config(Generation(1), &settle);
+    let commit = GroupCommitConfig {
+        entry_bytes_max: 1 << 20,
+        first_file_bytes: FILE_BYTES,
+        file_bytes: FILE_BYTES,
+        ..GroupCommitConfig::new(small.commit.generation, small.commit.log, small.commit.salt)
+    };
+    let config = StoreConfig { commit, tail_bytes_max: 64 << 20, gathered_bytes_max: 8 << 20, ..small };
+    let mut node = Node::new(settle, 1);
+    node.store = Store::new(config, Vec::new());
+    node.pass(0);
+    node.rest(0);
+    node.store.set_paced(is_paced);
+    node
+}
+
+fn produce(node: &mut Node) {
+    node.produce(partition_id(0, 0), 1, VALUE_BYTES).unwrap();
+}
+
+/// The bytes of each write under way of zeroes, and of settled batches.
+fn beside_log(node: &Node) -> [Vec<usize>; 2] {
+    let mut found = [Vec::new(), Vec::new()];
+    for (token, operation) in node.disk.under_way() {
+        let FileOperation::Write { bytes, .. } = operation else { continue };
+        if *token == StoreToken::Prepare.encode() {
+            found[0].push(bytes.len());
+        } else if (0..4).any(|job| *token == StoreToken::Settle(job).encode()) {
+            found[1].push(bytes.len());
+        }
+    }
+    found
+}
+
+/// Of zeroes, and of settled batches: how many writes began with a large batch, and the largest one of all.
+/// A batch is written in 1 ms, and the next one comes after the pause.
+fn writes_beside_batches(is_paced: bool, pause_ms: u64) -> [(usize, usize); 2] {
+    let (mut node, mut found) = (node(is_paced), [(0, 0); 2]);
+    for batch in 0..40 {
+        if batch == 5 {
+            // Pauses are known by now.
+            found = [(0, 0); 2];
+        }
+        node.pass(pause_ms);
+        while node.step() {}
+        produce(&mut node);
+        node.pass(1);
+        found.iter_mut().zip(beside_log(&node)).for_each(|((begun, _), writes)| *begun += writes.len());
+        while node.step() {
+            for ((_, largest), writes) in found.iter_mut().zip(beside_log(&node)) {
+                *largest = writes.into_iter().fold(*largest, usize::max);
+            }
+        }
+    }
+    node.rest(1);
+    node.check_at_rest();
+    found
+}
+
+#[test]
+fn zeroes_and_settled_batches_are_written_between_paced_or_rare_batches_and_in_small_pieces() {
+    assert_eq!(writes_beside_batches(true, 0), [(0, PIECE_BYTES); 2]);
+    assert_eq!(writes_beside_batches(false, 100), [(0, PIECE_BYTES); 2]);
+    for (begun, largest) in writes_beside_batches(false, 0) {
+        assert!(begun > 0 && largest > PIECE_BYTES, "without a pace: {begun}, {largest}");
+    }
+}
+
+#[test]
+fn a_paced_log_that_is_never_idle_gets_its_files_and_is_settled_even_so() {
+    let mut node = node(true);
+    produce(&mut node);
+    for _ in 0..60 {
+        produce(&mut node);
+        assert!(!node.store.commit.waits_for_file());
+        let is_group = |(token, _): &(FileToken, _)| token.0 < StoreToken::Prepare.encode().0;
+        while let Some(place) = node.disk.under_way().iter().position(|operation| !is_group(operation)) {
+            node.complete(place);
+        }
+        // All but the newest batch are written.
+        while node.store.unwritten_bytes() > 2 * VALUE_BYTES as u64 {
+            node.complete(node.disk.under_way().iter().position(is_group).unwrap());
+        }
+        assert!(node.store.unwritten_bytes() > VALUE_BYTES as u64);
+    }
+    assert!(node.store.counters().settled_bytes > 2 * FILE_BYTES, "{:?}", node.store.counters());
+    node.rest(1);
+    node.check_at_rest();
+}
+
+#[test]
+fn memory_for_the_next_batch_is_found_in_turns_of_its_own_while_batches_are_paced_and_the_log_is_idle() {
+    let turns = [false, true].map(|is_paced| {
+        let mut node = node(is_paced);
+        produce(&mut node);
+        assert!(!node.store.wants_memory_ahead());
+        while node.step() {}
+        let is_due = |node: &Node| node.store.deadline().is_some_and(|due| due <= node.now().mono);
+        (0..1_000).take_while(|_| is_due(&node).then(|| node.pass(0)).is_some()).count()
+    });
+    assert!(turns[0] == 0 && (32..=64).contains(&turns[1]), "{turns:?}");
+}
