@@ -44,7 +44,7 @@ answers! {
         hot_for_seconds: Option<u64>,
         /// Whether its producers wait, so that other partitions of its shard need not.
         pushed_back: bool,
-        /// Its most frequent keys, by samples; null for who may not read the topic.
+        /// The keys with most of its load, by samples; null for who may not read the topic.
         keys: Option<Vec<KeyDocument>>,
         /// What is the matter with a hot one, in words.
         words: Option<String>,

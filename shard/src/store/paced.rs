@@ -13,10 +13,14 @@ const LARGE_BYTES: u64 = 64 << 10;
 /// There are long pauses if it had so much for a part of such a time, and for no more than an eighth.
 const JUDGED_EVERY: Duration = Duration::from_millis(250);
 const LARGE_PARTS: u32 = 8;
+/// After so long a pause no further large batch is expected.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// For how much of the time the log has much to write. A follower has nothing else to go by: only leaders know of a pace.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
+    /// Until when they count as long.
+    long_until: Mono,
     are_long: bool,
     judged: Mono,
     /// For so long since then, up to the last turn.
@@ -32,12 +36,16 @@ impl Pauses {
         self.large_for += before.map_or(Duration::ZERO, |before| now.since(before));
         let passed = now.since(self.judged);
         let is_much = self.large_for > passed.max(JUDGED_EVERY) / LARGE_PARTS;
-        if passed >= JUDGED_EVERY {
-            self.are_long = !is_much && !self.large_for.is_zero();
-            (self.judged, self.large_for) = (now, Duration::ZERO);
-        } else if is_much {
-            self.are_long = false;
+        if is_much {
+            self.long_until = now;
         }
+        if passed >= JUDGED_EVERY {
+            if !is_much && !self.large_for.is_zero() {
+                self.long_until = now + PAUSE_MAX;
+            }
+            (self.judged, self.large_for) = (now, Duration::ZERO);
+        }
+        self.are_long = now < self.long_until;
     }
 }
 
@@ -93,6 +101,14 @@ mod tests {
             let found = verdicts(&mut Pauses::default(), &mut Mono(0), 100, bytes, taken_ms);
             assert!(found[25..].iter().all(|&found| found == are_long), "{bytes} {taken_ms}: {found:?}");
         }
+    }
+
+    #[test]
+    fn they_stay_long_while_only_small_batches_come_for_some_seconds() {
+        let (mut pauses, mut now) = (Pauses::default(), Mono(0));
+        verdicts(&mut pauses, &mut now, 1, 500 << 10, 1);
+        let found = verdicts(&mut pauses, &mut now, 1_100, 4096, 1);
+        assert!(found[25..1_000].iter().all(|&are_long| are_long) && !found[1_099]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ function heat(busy) {
   return h("section", {},
     h("h2", {}, "Hot: ", h("a", { href: path`#/topics/${busy.topic}` }, busy.topic), `, partition ${busy.partition}`),
     h("p", { class: "bad" }, busy.words),
-    keys.length > 1 ? table(`Most frequent keys in partition ${busy.partition} of ${busy.topic}`, ["Key", ">Records"], keys) : null,
+    keys.length > 1 ? table(`Keys with most of the load in partition ${busy.partition} of ${busy.topic}`, ["Key", ">Load"], keys) : null,
     h("ul", {}, busy.remedies.map((remedy) => h("li", {}, remedy.words))));
 }
 

@@ -20,7 +20,7 @@ pub struct GroupCommitConfig {
     pub entry_bytes_max: usize,
     /// K: groups handed out and not yet passed by the mark.
     pub groups_in_flight_max: usize,
-    /// Bytes of memory allocated at a time; groups are carved from it.
+    /// Bytes of memory allocated at a time, or four times as many for large entries; groups are carved from it.
     pub chunk_bytes: usize,
     /// How long nothing must have been going on before a mark-only group closes the gap.
     pub mark_delay: Duration,

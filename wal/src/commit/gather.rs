@@ -9,8 +9,9 @@ use super::entry::{AppendOptions, FlushBound};
 use crate::block::{BLOCK_BYTES, aligned_room, is_whole_blocks, round_up};
 use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes};
 
-/// An entry that takes more than such a part of a chunk gets one that is so many times as large. What is left of a chunk when the next
-/// entry does not fit is memory that nobody counts: with entries of just over half a chunk, as much as they take themselves.
+/// An entry that takes more than such a part of a chunk gets one that is so many times as large; one that no chunk holds gets just what it
+/// needs. What is left of a chunk when the next entry does not fit is memory that nobody counts: with entries of just over half a
+/// chunk, as much as they take themselves.
 const LARGE_CHUNK_PARTS: usize = 4;
 /// Blocks whose memory is found at a time, ahead of need.
 const TOUCHED_BLOCKS: usize = 8;
@@ -211,12 +212,12 @@ impl Gather {
     /// Leaves the rest of the chunk for one of `needed` bytes at least.
     fn change_chunk(&mut self, needed: usize) {
         let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
-        if let Some(next) = self.next_chunk.take().filter(|_| needed <= large_bytes) {
+        if let Some(next) = self.next_chunk.take_if(|_| needed <= self.chunk_bytes) {
             self.touched_bytes = self.touched_bytes.saturating_sub(self.chunk_left);
             (self.chunk, self.chunk_left) = (next, large_bytes);
         } else {
-            let is_large = needed > self.chunk_bytes / LARGE_CHUNK_PARTS;
-            let bytes = if is_large { large_bytes.max(needed) } else { self.chunk_bytes };
+            let is_large = (self.chunk_bytes / LARGE_CHUNK_PARTS + 1..=self.chunk_bytes).contains(&needed);
+            let bytes = if is_large { large_bytes } else { self.chunk_bytes.max(needed) };
             (self.chunk, self.chunk_left, self.touched_bytes) = (aligned_room(bytes), bytes, 0);
         }
     }
@@ -269,7 +270,7 @@ mod tests {
 
     #[test]
     fn groups_of_any_size_leave_a_quarter_of_their_chunks_unused_at_most() {
-        for blocks in 1..=16 {
+        for blocks in 1..=80 {
             let (mut gather, mut taken, mut unused) = (Gather::new(CHUNK_BYTES, CHUNK_BYTES), 0, 0);
             for _ in 0..100 {
                 let left = gather.chunk_left;

@@ -45,7 +45,7 @@ bodies! {
         pub share: u16,
         /// None where its shard keeps up with it.
         pub heat: Option<Heat>,
-        /// Its most frequent keys, the first one first. None for a client that may not read the topic.
+        /// The keys with most of its load, the first one first. None for a client that may not read the topic.
         pub keys: Option<Vec<FrequentKey>>,
     }
     /// A partition gets more than its shard can take.

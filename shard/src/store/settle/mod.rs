@@ -446,7 +446,9 @@ impl Store {
     fn start_steps<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.settling.paused_until = None;
         let pressed = self.is_pressed();
-        let Some(piece_bytes) = self.piece_beside_log(pressed) else { return };
+        let is_late =
+            pressed || self.settling.begins_to_fall_behind(self.counters.settled_bytes, &self.config.settle);
+        let Some(piece_bytes) = self.piece_beside_log(is_late) else { return };
         for (place, running) in self.settling.jobs.iter_mut().enumerate() {
             let Some(running) = running.as_mut().filter(|running| !running.step_under_way) else { continue };
             let bytes = running.job.next_bytes(piece_bytes) as u64;

@@ -9,10 +9,19 @@ impl Settling {
     /// of what this window has settled. So each window finds no more than the one before, or as much as begins one.
     /// `settled_bytes` is the store's counter. Nobody is held to the pace of a window that settles nothing now.
     pub(in crate::store) fn falls_behind(&self, settled_bytes: u64, config: &SettleConfig) -> bool {
+        self.is_behind(settled_bytes, config.start_bytes)
+    }
+
+    /// Whether it is half-way there.
+    pub(super) fn begins_to_fall_behind(&self, settled_bytes: u64, config: &SettleConfig) -> bool {
+        self.is_behind(settled_bytes, config.start_bytes / 2)
+    }
+
+    fn is_behind(&self, settled_bytes: u64, start_bytes: usize) -> bool {
         let is_working = || self.jobs.iter().any(Option::is_some);
         self.window.as_ref().filter(|window| !window.is_partial && is_working()).is_some_and(|window| {
             let settled = settled_bytes - window.settled_before;
-            self.gathered_since as u64 >= (config.start_bytes as u64 + settled) / 2
+            self.gathered_since as u64 >= (start_bytes as u64 + settled) / 2
         })
     }
 

@@ -80,12 +80,12 @@ fn zeroes_and_settled_batches_are_written_between_paced_or_rare_batches_and_in_s
 }
 
 #[test]
-fn a_paced_log_that_is_never_idle_gets_its_files_and_is_settled_even_so() {
+fn a_paced_log_that_is_never_idle_gets_its_files_and_is_settled_before_anybody_waits() {
     let mut node = node(true);
     produce(&mut node);
     for _ in 0..60 {
         produce(&mut node);
-        assert!(!node.store.commit.waits_for_file());
+        assert!(!node.store.commit.waits_for_file() && node.store.has_room_for(VALUE_BYTES));
         let is_group = |(token, _): &(FileToken, _)| token.0 < StoreToken::Prepare.encode().0;
         while let Some(place) = node.disk.under_way().iter().position(|operation| !is_group(operation)) {
             node.complete(place);
