@@ -1,7 +1,7 @@
 //! Follows sampled records on the shard that owns their partition: until their batch is settled, and then for fetches.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::trace_context::TraceParent;
 
 use super::allowance::Allowance;
+use super::recent::Recent;
 use super::sieve::Sampled;
 use super::span::{Production, Work};
 use super::{Outlet, Sieve, Span};
@@ -37,9 +38,7 @@ pub(crate) struct Traces {
     pub(crate) received: Mono,
     allowance: Allowance,
     waiting: BTreeMap<Ticket, Followed>,
-    remembered: BTreeMap<(PartitionId, Offset), Remembered>,
-    /// Their keys, the oldest first.
-    order: VecDeque<(PartitionId, Offset)>,
+    remembered: Recent<Remembered>,
     out: Out,
     /// Batches that were not searched.
     skipped: u64,
@@ -110,8 +109,7 @@ impl Traces {
             received: Mono::default(),
             allowance: Allowance::per_second(outlet.spans_per_second),
             waiting: BTreeMap::new(),
-            remembered: BTreeMap::new(),
-            order: VecDeque::new(),
+            remembered: Recent::new(REMEMBERED_MAX),
             out: Out { shard, outlet, dropped: 0 },
             skipped: 0,
         }
@@ -140,7 +138,7 @@ impl Traces {
             // Not only when it is settled: a fetch in the same turn may come first.
             for &Sampled { place, parent } in &records {
                 let record = Remembered { parent, topic: Arc::clone(&topic), epoch, since: now, fetches: 0 };
-                self.remember((partition, base_offset.plus(place)), record);
+                self.remembered.insert(partition, base_offset.plus(place), record);
             }
         }
         let production = Production {
@@ -157,17 +155,6 @@ impl Traces {
         let (base_offset, received) = (appended.map(|(offset, _)| offset), self.received.min(now));
         self.waiting
             .insert(ticket, Followed { topic, partition, base_offset, received, production, records });
-    }
-
-    fn remember(&mut self, key: (PartitionId, Offset), record: Remembered) {
-        if self.order.len() == REMEMBERED_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.remembered.remove(&oldest);
-        }
-        if self.remembered.insert(key, record).is_none() {
-            self.order.push_back(key);
-        }
     }
 
     /// Notes which batches have been written or replicated by now.
@@ -192,8 +179,9 @@ impl Traces {
         // Of an old duplicate nobody knows where it is.
         let stored_at = result.ok().map(|appended| appended.base_offset).filter(|&base| base >= Offset::ZERO);
         for Sampled { place, parent } in records {
-            if let Some(record) =
-                base_offset.and_then(|base| self.remembered.get_mut(&(partition, base.plus(place))))
+            if let Some(offset) = base_offset.map(|base| base.plus(place))
+                && let Some((found, record)) = self.remembered.since(partition, offset).next()
+                && found == offset
             {
                 record.since = now;
             }
@@ -218,8 +206,7 @@ impl Traces {
         from: Offset,
         given: &[Bytes],
     ) {
-        let known = self.remembered.range_mut((partition, from)..=(partition, Offset(i64::MAX)));
-        let mut known = known.map(|(&(_, offset), record)| (offset, record)).peekable();
+        let mut known = self.remembered.since(partition, from).peekable();
         for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
             while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
                 // Native readers of committed records get a batch without any in the place of one that was aborted.

@@ -7,6 +7,7 @@
 mod allowance;
 mod following;
 pub(crate) mod otlp;
+mod recent;
 mod sieve;
 mod span;
 #[cfg(test)]

@@ -234,6 +234,7 @@ impl<'a> Headers<'a> {
 impl<'a> Iterator for Headers<'a> {
     type Item = (&'a [u8], Option<&'a [u8]>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.remaining = self.remaining.checked_sub(1)?;
         Some(take_header(&mut self.rest).expect("decoded once when its record was"))
@@ -254,12 +255,14 @@ impl fmt::Debug for Headers<'_> {
     }
 }
 
+#[inline]
 fn take_header<'a>(input: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), BatchError> {
     let key_bytes = read_i32(input)?;
     let key = take_bytes(input, key_bytes)?;
     Ok((key, take_nullable(input)?))
 }
 
+#[inline]
 fn take_nullable<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     const NULL: i32 = -1;
     match read_i32(input)? {
@@ -268,6 +271,7 @@ fn take_nullable<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchErro
     }
 }
 
+#[inline]
 fn take_bytes<'a>(input: &mut &'a [u8], length: i32) -> Result<&'a [u8], BatchError> {
     let split = usize::try_from(length).ok().and_then(|length| input.split_at_checked(length));
     let (taken, rest) = split.ok_or(BatchError::FieldLength { length, remaining_bytes: input.len() })?;

@@ -1,0 +1,93 @@
+//! What is kept of the newest records of all partitions, by offset. Records are added and looked for near the end of their partition,
+//! so that is what is cheap.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ringmain_wire::ids::{Offset, PartitionId};
+
+/// So many of a partition's newest are looked through before all of them are searched.
+const NEAR_END: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Recent<T> {
+    /// None is empty.
+    partitions: BTreeMap<PartitionId, VecDeque<(Offset, T)>>,
+    /// Whose each one is, the oldest first.
+    order: VecDeque<PartitionId>,
+    records_max: usize,
+}
+
+impl<T> Recent<T> {
+    pub(super) fn new(records_max: usize) -> Self {
+        Self { partitions: BTreeMap::new(), order: VecDeque::new(), records_max }
+    }
+
+    /// Keeps it, in the place of what there was for that offset; the oldest goes if there are too many.
+    pub(super) fn insert(&mut self, partition: PartitionId, offset: Offset, value: T) {
+        let records = self.partitions.entry(partition).or_default();
+        let place = first_from(records, offset);
+        match records.get_mut(place).filter(|(there, _)| *there == offset) {
+            Some((_, there)) => *there = value,
+            None => {
+                records.insert(place, (offset, value));
+                self.order.push_back(partition);
+            }
+        }
+        if self.order.len() > self.records_max
+            && let Some(oldest) = self.order.pop_front()
+            && let Some(records) = self.partitions.get_mut(&oldest)
+        {
+            records.pop_front();
+            if records.is_empty() {
+                self.partitions.remove(&oldest);
+            } else if records.len() < records.capacity() / 4 {
+                records.shrink_to(2 * records.len());
+            }
+        }
+    }
+
+    /// Those of a partition from `offset` on.
+    pub(super) fn since(
+        &mut self,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> impl Iterator<Item = (Offset, &mut T)> {
+        let records = self.partitions.get_mut(&partition);
+        let found =
+            records.into_iter().flat_map(move |records| records.range_mut(first_from(records, offset)..));
+        found.map(|(offset, value)| (*offset, value))
+    }
+}
+
+fn first_from<T>(records: &VecDeque<(Offset, T)>, offset: Offset) -> usize {
+    let near = records.iter().rev().take(NEAR_END).position(|(there, _)| *there < offset);
+    near.map_or_else(
+        || records.partition_point(|(there, _)| *there < offset),
+        |behind| records.len() - behind,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn the_newest_are_found_from_any_offset_also_after_a_log_was_cut() {
+        let [one, other] = [0, 1].map(|index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index)));
+        let mut recent = Recent::new(20);
+        recent.insert(other, Offset(0), 0);
+        (0..20).for_each(|place| recent.insert(one, Offset(2 * place), place));
+        assert!(!recent.partitions.contains_key(&other));
+        recent.insert(one, Offset(30), -1);
+        recent.insert(one, Offset(31), -2);
+        let mut all: Vec<_> =
+            (1..20).map(|place| (2 * place, if place == 15 { -1 } else { place })).collect();
+        all.insert(15, (31, -2));
+        for from in 0..41 {
+            let found = recent.since(one, Offset(from)).map(|(offset, value)| (offset.get(), *value));
+            assert!(found.eq(all.iter().copied().filter(|(offset, _)| *offset >= from)), "from {from}");
+        }
+    }
+}
