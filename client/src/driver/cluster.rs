@@ -71,7 +71,7 @@ impl Client {
         Ok(answer.topics)
     }
 
-    /// The partitions that take most of the work of their shards, whether these keep up, and the most frequent keys.
+    /// The partitions that take most of the work of their shards, whether these keep up, and the keys with most of that work.
     ///
     /// # Errors
     /// As above.
