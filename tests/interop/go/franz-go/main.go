@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
@@ -90,6 +92,8 @@ func (c *Client) new(options ...kgo.Opt) (*kgo.Client, error) {
 	common := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(c.brokers, ",")...),
 		kgo.ClientID("franz-go"),
+		// As the manual advises: a node may be killed before its first answer on a connection.
+		kgo.AlwaysRetryEOF(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchMaxPartitionBytes(8 << 20),
 		kgo.ProducerBatchMaxBytes(8 << 20),
@@ -165,13 +169,27 @@ func take(ctx context.Context, client *kgo.Client, count int) ([]lines.Record, e
 	records := make([]lines.Record, 0, count)
 	for len(records) < count {
 		fetches := client.PollRecords(ctx, count-len(records))
-		if err := fetches.Err(); err != nil {
+		if err := failure(fetches); err != nil {
 			return nil, err
 		}
 		records = append(records, read(fetches)...)
 		client.AllowRebalance()
 	}
 	return records, nil
+}
+
+// The first error that ends reading. A member that has not reached its coordinator tells so and joins again by itself, with Kafka too;
+// one that a broker has refused is a failure.
+func failure(fetches kgo.Fetches) error {
+	for _, fetch := range fetches.Errors() {
+		var lost *kgo.ErrGroupSession
+		var refused *kerr.Error
+		if !errors.As(fetch.Err, &lost) || errors.As(fetch.Err, &refused) {
+			return fetch.Err
+		}
+		fmt.Fprintln(os.Stderr, fetch.Err)
+	}
+	return nil
 }
 
 func read(fetches kgo.Fetches) []lines.Record {
@@ -246,7 +264,7 @@ func (m *Member) hold(ctx context.Context, answer lines.Answer) error {
 	defer cancel()
 	for over.Err() == nil {
 		fetches := m.client.PollRecords(over, 1000)
-		if err := fetches.Err(); err != nil && over.Err() == nil {
+		if err := failure(fetches); err != nil && over.Err() == nil {
 			return err
 		}
 		records = append(records, read(fetches)...)
