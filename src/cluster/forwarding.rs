@@ -84,7 +84,8 @@ impl ShardHost {
         }
     }
 
-    /// Sends a batch on; `ticket` completes as if this shard's log had taken it.
+    /// Sends a batch on; `ticket` completes as if this shard's log had taken it. Gives how many bytes of earlier ones `peer` has yet
+    /// to answer.
     pub(crate) fn send_on(
         &mut self,
         peer: Peer,
@@ -92,7 +93,7 @@ impl ShardHost {
         acks: Acks,
         batch: &[u8],
         ticket: Ticket,
-    ) -> Result<(), Reason> {
+    ) -> Result<u64, Reason> {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
             return Err(Reason::NotLeader);
         };
@@ -104,8 +105,9 @@ impl ShardHost {
         let sent = links.send(peer, encode(Kind::Produce, &body, [Bytes::copy_from_slice(batch)]));
         sent.map_err(|_| Reason::NotLeader)?;
         let due = cluster.now + ANSWERED_WITHIN;
-        cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket));
-        Ok(())
+        let unanswered = cluster.remote.unanswered_bytes(peer);
+        cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
+        Ok(unanswered)
     }
 
     /// A batch from another node, whose client sent it there.
@@ -161,10 +163,10 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Ok(answer) = frame::decode::<ProducedOn>(frame.body) else { return };
-        let is_produce = |request: &RemoteRequest| matches!(request, RemoteRequest::Produce(_));
+        let is_produce = |request: &RemoteRequest| matches!(request, RemoteRequest::Produce(..));
         let found =
             self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(answer.request, is_produce));
-        let Some(RemoteRequest::Produce(ticket)) = found else { return };
+        let Some(RemoteRequest::Produce(ticket, _)) = found else { return };
         let ProducedOn {
             error, message, lacks_copies, base_offset, log_start, duplicate, append_time, ..
         } = answer;

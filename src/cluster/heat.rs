@@ -1,4 +1,4 @@
-//! Hot partitions of other nodes: only the shard that leads one knows, so all are asked.
+//! Hot partitions of other nodes: only the shard that leads one or sends it on knows, so all are asked.
 
 use core::time::Duration;
 

@@ -209,6 +209,7 @@ impl ShardHost {
             Kind::Replicas => self.handle_replicas_report(frame),
             Kind::AskHeat => self.handle_heat_asked(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
+            Kind::PaceTold => self.handle_pace_told(now.mono, from, frame),
             Kind::Clock => self.handle_clock(now, from, frame),
             Kind::Listens => self.handle_listens(from, Listener::Kafka, frame),
             Kind::ListensTls => self.handle_listens(from, Listener::KafkaTls, frame),

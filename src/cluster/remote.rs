@@ -22,8 +22,8 @@ use crate::transactions::host::Origin as TransactionOrigin;
 /// A request to one shard of another node, by what waits for its answer here.
 #[derive(Debug)]
 pub(crate) enum RemoteRequest {
-    /// A batch was sent on; the ticket completes as if this shard's log had taken it.
-    Produce(Ticket),
+    /// A batch of so many bytes was sent on; the ticket completes as if this shard's log had taken it.
+    Produce(Ticket, usize),
     /// An offset is looked for, for the share of a search and the place in it.
     Find(RequestNumber, usize),
     /// The controller is to decide.
@@ -65,6 +65,8 @@ pub(crate) struct RemoteRequests {
     due: BTreeSet<(Mono, u64)>,
     /// Batches that were sent on.
     produces: usize,
+    /// Their bytes, for each shard that was ever sent some.
+    produced_bytes: BTreeMap<Peer, u64>,
 }
 
 impl RemoteRequests {
@@ -83,7 +85,10 @@ impl RemoteRequests {
     /// `to` was asked under this number, and may take until `due`.
     pub(crate) fn insert(&mut self, number: u64, to: Peer, due: Mono, request: RemoteRequest) {
         self.due.insert((due, number));
-        self.produces += usize::from(matches!(request, RemoteRequest::Produce(_)));
+        if let RemoteRequest::Produce(_, bytes) = request {
+            self.produces += 1;
+            *self.produced_bytes.entry(to).or_default() += bytes as u64;
+        }
         self.open.insert(number, (to, due, request));
     }
 
@@ -103,9 +108,12 @@ impl RemoteRequests {
     }
 
     fn remove(&mut self, number: u64) -> Option<RemoteRequest> {
-        let (_, due, request) = self.open.remove(&number)?;
+        let (to, due, request) = self.open.remove(&number)?;
         self.due.remove(&(due, number));
-        self.produces -= usize::from(matches!(request, RemoteRequest::Produce(_)));
+        if let RemoteRequest::Produce(_, bytes) = request {
+            self.produces -= 1;
+            self.produced_bytes.entry(to).and_modify(|unanswered| *unanswered -= bytes as u64);
+        }
         Some(request)
     }
 
@@ -128,6 +136,11 @@ impl RemoteRequests {
     /// How many batches were sent on and are not answered.
     pub(super) fn produces(&self) -> usize {
         self.produces
+    }
+
+    /// The bytes of those that went to `peer`.
+    pub(super) fn unanswered_bytes(&self, peer: Peer) -> u64 {
+        self.produced_bytes.get(&peer).copied().unwrap_or(0)
     }
 
     /// When the first of them has taken too long.
@@ -192,7 +205,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         match request {
-            RemoteRequest::Produce(ticket) => {
+            RemoteRequest::Produce(ticket, _) => {
                 self.complete(now, ticket, Err(Reason::NotLeader.into()), effects);
             }
             RemoteRequest::Find(share, place) => {
@@ -255,6 +268,19 @@ mod tests {
         assert_eq!(late.iter().map(|(number, _)| *number >> SHARD_BITS).collect::<Vec<_>>(), [4, 3]);
         assert_eq!(requests.take(|to, _| to == PEERS[0]).len(), 1);
         assert_eq!((requests.open.len(), requests.deadline()), (1, Some(Mono(30))));
+    }
+
+    #[test]
+    fn bytes_that_were_sent_on_count_for_their_shard_however_they_end() {
+        let mut requests = RemoteRequests::new(0, ShardId(0));
+        for (number, to, bytes) in [(1, 0, 100), (2, 0, 20), (3, 0, 3), (4, 1, 7)] {
+            requests.insert(number, PEERS[to], Mono(number), RemoteRequest::Produce(Ticket(number), bytes));
+        }
+        assert_eq!(PEERS.map(|peer| requests.unanswered_bytes(peer)), [123, 7]);
+        requests.take_late(Mono(1));
+        requests.answer(2, |_| true);
+        requests.take(|to, _| to == PEERS[1]);
+        assert_eq!(PEERS.map(|peer| requests.unanswered_bytes(peer)), [3, 0]);
     }
 
     #[test]

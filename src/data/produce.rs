@@ -201,7 +201,7 @@ impl ShardHost {
             let waiting = Waiting::RemoteProduce(RemoteProduce { shard, request, parts, missing });
             assert_eq!(self.requests.insert(waiting), number, "its tickets name it");
         } else {
-            let mail = Mail::Produced { request, parts, pace: self.hot.pace(), sent: now.mono };
+            let mail = Mail::Produced { request, parts, paces: self.hot.paces(), sent: now.mono };
             effects.push(Effect::Mail { to: shard, mail });
         }
     }
@@ -232,6 +232,7 @@ impl ShardHost {
         let has_copy = self.catalog.copies(partition).contains(&peer.node);
         let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
+            self.push_back_peer(now.mono, peer, partition);
             self.trace_received(now.mono);
             self.produce_traced(
                 now,
@@ -269,7 +270,7 @@ impl ShardHost {
             && let Some(Waiting::RemoteProduce(producing)) = self.requests.remove(number)
         {
             let RemoteProduce { shard, request, parts, .. } = producing;
-            let mail = Mail::Produced { request, parts, pace: self.hot.pace(), sent: now };
+            let mail = Mail::Produced { request, parts, paces: self.hot.paces(), sent: now };
             effects.push(Effect::Mail { to: shard, mail });
         }
     }
@@ -381,7 +382,10 @@ impl ShardHost {
             }
             Ok(Some(peer)) => {
                 return match self.send_on(peer, partition, acks, batch, ticket) {
-                    Ok(()) => Begun { result: None, append_time: None, log_start },
+                    Ok(unanswered) => {
+                        self.note_sent_on(now.mono, partition, header.records, batch.len(), unanswered);
+                        Begun { result: None, append_time: None, log_start }
+                    }
                     Err(code) => refused(code.into()),
                 };
             }

@@ -6,12 +6,14 @@ use ringmain_wire::native::hot::{BusyPartition, FrequentKey, HotResponse, ShardH
 
 use super::answers;
 use super::bytes::OwnedBytes;
-use crate::plural::{counted, grouped, size};
+use crate::plural::{grouped, size};
 
 /// The batches that are advised.
 const BATCH_BYTES: u64 = 32 << 10;
 /// From this share on, in thousandths, one key is why a partition is hot.
 const KEY_SHARE_HOT: u16 = 500;
+/// The limit at a node that does not lead the partition.
+const FORWARDING: &str = "forwarding";
 /// No more suffixes are advised for a key: they would spread it no better.
 const SUFFIXES_MAX: u32 = 100;
 
@@ -28,7 +30,7 @@ answers! {
     struct BusyDocument {
         topic: String,
         partition: u32,
-        /// Its leader.
+        /// Its leader, unless the limit is `forwarding`.
         node: u32,
         shard: u16,
         records_per_second: u64,
@@ -39,7 +41,8 @@ answers! {
         share_of_shard: f64,
         /// Whether it gets as much as its shard can take.
         hot: bool,
-        /// What does not keep up with it then: `processor`, `disk` or `copies`.
+        /// What does not keep up with it then: `processor`, `disk` or `copies`; `forwarding` at a node that sends its batches on to
+        /// the leader.
         limit: Option<String>,
         hot_for_seconds: Option<u64>,
         /// Whether its producers wait, so that other partitions of its shard need not.
@@ -66,7 +69,7 @@ answers! {
 
     /// Something that helps.
     struct RemedyDocument {
-        /// `salted_key`, `more_partitions`, `batches` or `more_consumers`.
+        /// `to_leader`, `more_shards`, `salted_key`, `more_partitions`, `batches` or `more_consumers`.
         remedy: String,
         words: String,
     }
@@ -150,10 +153,12 @@ fn percent(thousandths: u16) -> u16 {
 /// What is the matter with a partition, if it is hot.
 fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     let heat = busy.heat.as_ref()?;
+    let shard = format!("node {}, shard {}", at.node, at.shard);
     let limit = match heat.limit.as_str() {
-        "processor" => "the processor of",
-        "disk" => "the disk of",
-        _ => "replication from",
+        "processor" => format!("the processor of {shard} can take"),
+        "disk" => format!("the disk of {shard} can take"),
+        FORWARDING => format!("{shard} can send on to its leader"),
+        _ => format!("replication from {shard} can take"),
     };
     let keys = match busy.keys.as_deref() {
         None => "Who may read the topic is told its keys.".to_owned(),
@@ -167,11 +172,9 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         ""
     };
     Some(format!(
-        "Partition {} of {} gets as much as {limit} node {}, shard {} can take. It is written {} records and {} a second. {keys}{waits}",
+        "Partition {} of {} gets as much as {limit}. It is written {} records and {} a second. {keys}{waits}",
         busy.index,
         busy.topic,
-        at.node,
-        at.shard,
         grouped(busy.records_per_second),
         size(busy.bytes_per_second),
     ))
@@ -184,11 +187,12 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
     let is_one_key = first_key.is_some_and(|key| key.share >= KEY_SHARE_HOT);
     let suffixes = (*partitions).max(shards).clamp(2, SUFFIXES_MAX);
     let each = grouped(records / u64::from(suffixes));
+    let spread =
+        if shards == 1 { "for more consumers".to_owned() } else { format!("spread over {shards} shards") };
     let salt = (is_one_key || busy.keys.is_none()).then(|| {
         format!(
             "Salt the key: with one of {suffixes} suffixes, such as the producer's number, each gets about {each} records a second, \
-             spread over {}. Records of the key then keep their order only within a suffix.",
-            counted(shards, "shard")
+             {spread}. Records of the key then keep their order only within a suffix."
         )
     });
     let more = partitions.saturating_mul(2).max(shards);
@@ -223,10 +227,21 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
          {} µs for a record. {suffixes} members would get about {each} records a second on average{uneven}.",
         grouped(1_000_000_u64.div_ceil((*records).max(1)))
     );
+    let to_leader = busy.heat.as_ref().is_some_and(|heat| heat.limit == FORWARDING).then(|| {
+        "Send to the leader: these producers use a node that does not lead the partition. Kafka's clients find the leader by themselves, \
+         and so does the Rust client without through_one_node."
+            .to_owned()
+    });
+    let more_shards = (shards == 1).then(|| {
+        "Add shards (serve --shards, a core for each) or nodes: there is one shard, which gets all records however they are spread."
+            .to_owned()
+    });
     // Fewer requests are all that helps a lone shard.
     let (first, later) = if shards == 1 { (batches, None) } else { (None, batches) };
     let all = [
+        ("to_leader", to_leader),
         ("batches", first),
+        ("more_shards", more_shards),
         ("salted_key", salt),
         ("more_partitions", Some(more_partitions)),
         ("batches", later),
@@ -251,6 +266,10 @@ mod tests {
 
     /// 100,000 records a second, each a batch, in one of 100 partitions on four shards.
     fn sale(keys: Option<Vec<FrequentKey>>) -> BusyDocument {
+        sale_at(4, "processor", keys)
+    }
+
+    fn sale_at(shards: usize, limit: &str, keys: Option<Vec<FrequentKey>>) -> BusyDocument {
         let busy = BusyPartition {
             topic: "orders".to_owned(),
             index: PartitionIndex(38),
@@ -259,10 +278,10 @@ mod tests {
             batches_per_second: 100_000,
             bytes_per_second: 32_768_000,
             share: 990,
-            heat: Some(Heat { limit: "processor".to_owned(), for_ms: 2_500, is_pushed_back: true }),
+            heat: Some(Heat { limit: limit.to_owned(), for_ms: 2_500, is_pushed_back: true }),
             keys,
         };
-        let mut shards = vec![ShardHeat::default(); 3];
+        let mut shards = vec![ShardHeat::default(); shards - 1];
         shards.push(ShardHeat { node: NodeId(3), shard: ShardId(1), partitions: vec![busy] });
         HotDocument::new(HotResponse { shards, unheard: Vec::new() }).partitions.remove(0)
     }
@@ -298,6 +317,23 @@ mod tests {
         assert!(busy.remedies[0].words.contains("--partitions 200` leaves about 50,000 "), "{busy:?}");
         assert!(!busy.remedies.iter().any(|remedy| remedy.words.contains("suffix")), "{busy:?}");
         assert_eq!(names(&sale(None)).len(), 4, "who is told no keys is told all remedies");
+    }
+
+    #[test]
+    fn a_lone_shard_is_not_promised_relief_by_spreading() {
+        let busy = sale_at(1, "processor", Some(vec![key(b"a", 996)]));
+        assert_eq!(names(&busy)[..3], ["batches", "more_shards", "salted_key"]);
+        assert!(busy.remedies[2].words.contains("a second, for more consumers."), "{busy:?}");
+    }
+
+    #[test]
+    fn who_sends_through_another_node_is_told_to_go_to_the_leader() {
+        let busy = sale_at(4, FORWARDING, None);
+        assert!(
+            busy.words.as_ref().unwrap().contains("as much as node 3, shard 1 can send on to its leader."),
+            "{busy:?}"
+        );
+        assert_eq!(names(&busy)[..2], ["to_leader", "salted_key"]);
     }
 
     #[test]

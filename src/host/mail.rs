@@ -125,8 +125,8 @@ pub enum Mail {
         request: RequestNumber,
         /// What became of them, with their places in the request.
         parts: Vec<(u32, ProducedPart)>,
-        /// What you may let through for my hot partitions, while they are pushed back.
-        pace: Option<Pace>,
+        /// What you may let through for my hot partitions, while they are pushed back here or by their leaders.
+        paces: Vec<Pace>,
         /// When.
         sent: Mono,
     },

@@ -308,8 +308,8 @@ impl ShardHost {
                 self.stages.handle_mail(now.mono, sent);
                 self.handle_sent_by_shard(now, (from, request), acks, batches, effects);
             }
-            Mail::Produced { request, parts, pace, sent } => {
-                self.hot.handle_pace(now.mono, from, pace);
+            Mail::Produced { request, parts, paces, sent } => {
+                self.hot.handle_paces(now.mono, from, &paces);
                 self.stages.handle_mail(now.mono, sent);
                 self.peers.handle_over(from, Asking::Produce);
                 self.handle_produced_there(now.mono, request, parts);

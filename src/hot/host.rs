@@ -1,18 +1,22 @@
-//! Where the heat of partitions meets a shard's requests, mail and figures.
+//! Where the heat of partitions meets a shard's requests, mail, frames and figures.
 
 use core::time::Duration;
 
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::frame;
 use ringmain_wire::native::hot::{BusyPartition, Heat, ShardHeat};
 use ringmain_wire::native::messages::Counter;
+use ringmain_wire::peer::PACE_VERSION;
 
-use super::loads::Load;
+use super::loads::{Batch, Load};
 use super::pacing::{Pace, Pacing};
+use super::peers::{Peers, told};
 use super::watch::{Backlog, Watch};
 use super::{thousandths, whole};
 use crate::host::ShardHost;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// A partition that is not hot is told of from such a share on, in thousandths.
 const SHARE_TOLD: u16 = 100;
@@ -24,6 +28,7 @@ const LOGGED_EVERY: Duration = Duration::from_secs(60);
 pub(crate) struct Hot {
     watch: Watch,
     pacing: Pacing,
+    peers: Peers,
     /// As of the last look.
     pace: Option<Pace>,
     /// How many requests had waited for room by then.
@@ -36,8 +41,16 @@ pub(crate) struct Hot {
 impl Hot {
     /// Of one of so many shards.
     pub(crate) fn new(shards: u16) -> Self {
-        let (watch, pacing, waited) = (Watch::new(shards), Pacing::default(), Duration::ZERO);
-        Self { watch, pacing, pace: None, waits_for_room: 0, logged: None, pushed_back: 0, waited }
+        Self {
+            watch: Watch::new(shards),
+            pacing: Pacing::default(),
+            peers: Peers::default(),
+            pace: None,
+            waits_for_room: 0,
+            logged: None,
+            pushed_back: 0,
+            waited: Duration::ZERO,
+        }
     }
 
     /// The loop has worked for so long.
@@ -45,14 +58,14 @@ impl Hot {
         self.watch.handle_work(took);
     }
 
-    /// What is told to each shard that sends batches here, with the answers.
-    pub(crate) fn pace(&self) -> Option<Pace> {
-        self.pace
+    /// What is told to each shard that sends batches here, with the answers: the own pace, and those of leaders elsewhere.
+    pub(crate) fn paces(&self) -> Vec<Pace> {
+        self.pace.into_iter().chain(self.peers.paces()).collect()
     }
 
     /// Another shard has told so.
-    pub(crate) fn handle_pace(&mut self, now: Mono, from: ShardId, pace: Option<Pace>) {
-        self.pacing.set(now, from, pace);
+    pub(crate) fn handle_paces(&mut self, now: Mono, from: ShardId, paces: &[Pace]) {
+        self.pacing.set(now, from, paces);
     }
 
     /// Whether producers of some partition have to wait.
@@ -74,7 +87,46 @@ impl ShardHost {
             unwritten: self.store.unwritten_bytes().saturating_sub(bytes as u64),
             uncommitted: self.store.uncommitted_bytes(partition).saturating_sub(bytes as u64),
         };
-        self.hot.watch.handle_batch(now, partition, (records, bytes), self.record_judge.sample(), ahead);
+        let batch = Batch { records, bytes, is_sent_on: false };
+        self.hot.watch.handle_batch(now, partition, batch, self.record_judge.sample(), ahead);
+    }
+
+    /// That batch has gone on to its leader, behind so many bytes that this has not answered yet.
+    pub(crate) fn note_sent_on(
+        &mut self,
+        now: Mono,
+        partition: PartitionId,
+        records: u32,
+        bytes: usize,
+        unanswered: u64,
+    ) {
+        let (batch, ahead) =
+            (Batch { records, bytes, is_sent_on: true }, Backlog { unwritten: 0, uncommitted: unanswered });
+        self.hot.watch.handle_batch(now, partition, batch, self.record_judge.sample(), ahead);
+    }
+
+    /// Another node has sent a batch here. If its partition is pushed back, that node is told the pace.
+    pub(crate) fn push_back_peer(&mut self, now: Mono, peer: Peer, partition: PartitionId) {
+        if self.hot.pace.is_some_and(|pace| pace.holds(partition))
+            && self.links.as_ref().is_some_and(|links| links.version(peer.node) >= PACE_VERSION)
+            && self.hot.peers.handle_sender(now, peer)
+        {
+            self.tell_pace(peer);
+        }
+    }
+
+    fn tell_pace(&mut self, to: Peer) {
+        if let Some(links) = &mut self.links {
+            // One that is lost is told again at the next look, or runs out.
+            let _ = links.send(to, encode(Kind::PaceTold, &told(self.hot.pace), []));
+        }
+    }
+
+    /// The leader of partitions that this shard sends on has told its pace.
+    pub(crate) fn handle_pace_told(&mut self, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(told) = frame::decode(frame.body) else { return };
+        self.hot.peers.handle_told(now, from, &told);
+        self.hot.handle_paces(now, self.identity.shard, &self.hot.paces());
     }
 
     /// A connection has sent a batch of so many bytes, and may write there. If the partition is pushed back, it is not read for a while.
@@ -100,10 +152,22 @@ impl ShardHost {
         if core::mem::replace(&mut hot.waits_for_room, self.congestion.waits()) < self.congestion.waits() {
             hot.watch.handle_no_room();
         }
+        hot.peers.forget_old(now);
+        let elsewhere = hot.peers.sending_nodes().filter_map(|node| self.links.as_ref()?.shards(node));
+        hot.watch.senders_max = elsewhere.chain([self.identity.shards]).map(u32::from).sum();
         hot.watch.look(now);
         hot.pace = hot.watch.pace();
-        hot.pacing.set(now, self.identity.shard, hot.pace);
+        hot.handle_paces(now, self.identity.shard, &hot.paces());
         self.store.set_paced(hot.watch.spares_disk());
+        for peer in hot.peers.poll_senders(hot.pace.is_none()) {
+            self.tell_pace(peer);
+        }
+        self.log_heat(now);
+    }
+
+    /// Tells of a partition that has just become hot.
+    fn log_heat(&mut self, now: Mono) {
+        let hot = &mut self.hot;
         if hot.logged.is_none_or(|logged| now.since(logged) >= LOGGED_EVERY)
             && let Some(&Load { partition, heat: Some((since, limit)), .. }) = hot.watch.hot().next()
             && since == now
@@ -127,7 +191,11 @@ impl ShardHost {
         let tell = |load: &Load| {
             let share = thousandths(load.past.work(), load.all_work);
             let a_second = |count: f64| whole(count / load.seconds);
-            let is_busy = load.seconds > 0.0 && share >= SHARE_TOLD && a_second(load.past.records) > 0;
+            // Of a partition that is sent on and keeps up, its leader tells.
+            let is_busy = !load.is_sent_on
+                && load.seconds > 0.0
+                && share >= SHARE_TOLD
+                && a_second(load.past.records) > 0;
             let topic = self.catalog.topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
             Some(BusyPartition {
                 topic: topic.name.clone(),

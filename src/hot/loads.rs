@@ -20,6 +20,15 @@ const USUAL_AFTER: f64 = 10.0;
 /// A partition that was not written for so long is forgotten.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
+/// What is counted of one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Batch {
+    pub(super) records: u32,
+    pub(super) bytes: usize,
+    /// To another node, which leads its partition.
+    pub(super) is_sent_on: bool,
+}
+
 /// What was written.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
@@ -57,6 +66,8 @@ pub(super) struct Load {
     pub(super) suspicion: u8,
     /// There was no suspicion when it was written last.
     pub(super) is_bystander: bool,
+    /// Its last batch went on to another node, which leads it.
+    pub(super) is_sent_on: bool,
     /// Since when it is hot, and what does not keep up.
     pub(super) heat: Option<(Mono, Limit)>,
 }
@@ -79,12 +90,12 @@ impl Default for Loads {
 }
 
 impl Loads {
-    /// A batch of so many records and bytes was taken, which has found a queue or not.
+    /// A batch was taken, which has found a queue or not.
     pub(super) fn add(
         &mut self,
         now: Mono,
         partition: PartitionId,
-        (records, bytes): (u32, usize),
+        Batch { records, bytes, is_sent_on }: Batch,
         sample: &Sample,
         is_behind: bool,
     ) {
@@ -95,7 +106,7 @@ impl Loads {
         load.fresh.bytes += bytes as f64;
         load.keys.add(sample);
         load.behind += u64::from(is_behind);
-        load.written = now;
+        (load.written, load.is_sent_on) = (now, is_sent_on);
     }
 
     fn place_of(&mut self, now: Mono, partition: PartitionId) -> &mut Load {
@@ -116,6 +127,7 @@ impl Loads {
                 written: now,
                 suspicion: 0,
                 is_bystander: true,
+                is_sent_on: false,
                 heat: None,
             });
         }

@@ -1,15 +1,17 @@
 //! Hot partitions: which partitions take most of a shard's writing, for which keys, and how their producers are made to wait so that
 //! others need not. Logic without IO.
 //!
-//! The shard that leads a partition counts its batches (`loads`), samples their keys (`keys`), and judges four times a second (`watch`).
-//! Where a hot partition has neighbours, it sets a pace (`control`), which every shard keeps for the connections that it has (`pacing`).
-//! `host` is where all that meets requests and mail. None of it allocates for a batch.
+//! The shard that leads a partition, and one that sends its batches on to the leader, counts them (`loads`), samples their keys (`keys`),
+//! and judges four times a second (`watch`). Where a hot partition has neighbours, it sets a pace (`control`), which every shard keeps for
+//! the connections that it has (`pacing`), on other nodes too (`peers`). `host` is where all that meets requests, mail and frames. While
+//! nobody is pushed back, none of it allocates for a batch.
 
 mod control;
 mod host;
 pub(crate) mod keys;
 mod loads;
 mod pacing;
+mod peers;
 mod watch;
 
 #[cfg(test)]

@@ -6,19 +6,22 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::host::Host;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, Codec};
-use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId, TopicId};
+use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ShardId, TopicId};
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::hot::{BusyPartition, HotRequest, HotResponse};
 use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceResponse};
 
 use super::keys::Sample;
+use super::loads::Batch;
 use super::pacing::{Pace, Pacing};
+use super::peers::{self, Peers};
 use super::watch::{Backlog, LOOKED_EVERY, Limit, Watch};
 use super::work_of;
 use crate::access::login::{Demand, Logins};
 use crate::access::permissions::{ANONYMOUS, Acl, AlterAcls, Operation, Resource, USER};
 use crate::host::testing::{TestNode, request};
 use crate::metadata::catalog::Change;
+use crate::peer::Peer;
 
 const ORDERS: TopicId = TopicId([1; 16]);
 const OTHERS: TopicId = TopicId([2; 16]);
@@ -41,6 +44,7 @@ struct Shard {
     ahead: [Backlog; 2],
     /// How large they are.
     bytes: [usize; 2],
+    is_sent_on: bool,
 }
 
 impl Shard {
@@ -52,6 +56,7 @@ impl Shard {
             other_work: 0,
             ahead: Default::default(),
             bytes: [BATCH_BYTES; 2],
+            is_sent_on: false,
         }
     }
 
@@ -77,7 +82,11 @@ impl Shard {
                     self.watch.handle_batch(
                         self.now,
                         partition(index),
-                        (1, self.bytes[usize::from(index > 0)]),
+                        Batch {
+                            records: 1,
+                            bytes: self.bytes[usize::from(index > 0)],
+                            is_sent_on: self.is_sent_on,
+                        },
                         &Sample::default(),
                         self.ahead[usize::from(index > 0)],
                     );
@@ -221,15 +230,75 @@ fn two_are_found_among_many_and_standing_queues_name_disk_and_copies() {
 #[test]
 fn connections_take_turns_at_the_pace_and_none_waits_long() {
     let (mut pacing, now) = (Pacing::default(), Mono(0));
-    let pace =
-        Pace { partitions: [Some(partition(0)), None], work_per_second: 100.0 * work_of(BATCH_BYTES) as f64 };
-    pacing.set(now, ShardId(1), Some(pace));
+    pacing.set(now, ShardId(1), &[pace_of(100.0, None)]);
     let mut wait = |now, index, bytes| pacing.charge(now, partition(index), bytes, &mut 0).as_millis();
     assert_eq!([0, 0, 1, 0].map(|index| wait(now, index, BATCH_BYTES)), [10, 20, 0, 30]);
     assert_eq!(wait(now, 0, 100), 0, "a small request is part of a turn");
     assert_eq!(wait(now, 0, 1 << 30), 2_000);
     assert_eq!(wait(now, 0, 100), 2_000, "so much is owed that no turn is longer than a request");
     assert_eq!(wait(now + Duration::from_secs(5), 0, BATCH_BYTES), 0, "nobody has told that pace again");
+}
+
+fn peer(node: u32, shard: u16) -> Peer {
+    Peer { node: NodeId(node), shard: ShardId(shard) }
+}
+
+fn pace_of(batches_per_second: f64, set_by: Option<Peer>) -> Pace {
+    let work_per_second = batches_per_second * work_of(BATCH_BYTES) as f64;
+    Pace { partitions: [Some(partition(0)), None], work_per_second, set_by }
+}
+
+#[test]
+fn of_two_paces_for_a_partition_the_slower_holds_until_it_is_taken_back() {
+    let (mut pacing, now) = (Pacing::default(), Mono(0));
+    let (own, leaders) = (pace_of(100.0, None), pace_of(10.0, Some(peer(2, 0))));
+    let mut wait = |paces: &[Pace]| {
+        pacing.set(now, ShardId(1), paces);
+        pacing.charge(now, partition(0), BATCH_BYTES, &mut 0).as_millis()
+    };
+    assert_eq!([wait(&[own, leaders]), wait(&[own, leaders]), wait(&[own]), wait(&[])], [100, 200, 30, 0]);
+}
+
+#[test]
+fn a_leaders_pace_ends_when_it_says_so_or_says_nothing_for_long() {
+    let (mut peers, leader) = (Peers::default(), peer(2, 0));
+    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(5.0, None))));
+    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(10.0, None))));
+    assert_eq!(peers.paces().collect::<Vec<_>>(), [pace_of(10.0, Some(leader))]);
+    peers.handle_told(Mono(0), leader, &peers::told(None));
+    assert_eq!(peers.paces().count(), 0);
+    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(10.0, None))));
+    let left = [4, 5].map(|seconds| {
+        peers.forget_old(Mono(0) + Duration::from_secs(seconds));
+        peers.paces().count()
+    });
+    assert_eq!(left, [1, 0]);
+}
+
+#[test]
+fn who_sends_here_is_told_at_once_at_each_look_and_once_when_it_is_over() {
+    let mut peers = Peers::default();
+    let senders = [peer(3, 0), peer(2, 1), peer(3, 0), peer(3, 2)];
+    assert_eq!(senders.map(|sender| peers.handle_sender(Mono(0), sender)), [true, true, false, true]);
+    assert_eq!(peers.sending_nodes().collect::<Vec<_>>(), [NodeId(2), NodeId(3)]);
+    assert_eq!([false, true, true].map(|is_over| peers.poll_senders(is_over).len()), [3, 3, 0]);
+}
+
+#[test]
+fn the_pace_is_shared_among_the_shards_of_other_nodes_too() {
+    let mut shard = Shard { senders: 12.0, ..Shard::new() };
+    shard.watch.senders_max = 12;
+    shard.ahead = [Backlog { unwritten: 4 << 20, uncommitted: 0 }; 2];
+    let got = shard.run(60, &[4 * CAPACITY, 5]);
+    assert!((CAPACITY / 25..CAPACITY / 15).contains(&got), "{got}");
+}
+
+#[test]
+fn a_partition_that_is_sent_on_has_a_limit_of_its_own() {
+    let mut shard = Shard { is_sent_on: true, ..Shard::new() };
+    shard.run(6, &[4 * CAPACITY, 5]);
+    let limits: Vec<_> = shard.watch.hot().filter_map(|load| Some(load.heat?.1)).collect();
+    assert_eq!((limits, shard.watch.pace().is_some()), (vec![Limit::Forwarding], true));
 }
 
 /// A node of two shards with permissions, on which everybody may write.
@@ -299,7 +368,7 @@ fn overload(node: &mut TestNode) {
     let (orders, trickle) = (produce(node, ORDERS, 10).repeat(200), produce(node, OTHERS, 10));
     node.send(other, &trickle);
     for _ in 0..6 {
-        if node.shard(0).hot.pace().is_some() {
+        if node.shard(0).hot.is_pushing_back() {
             return;
         }
         (0..6).for_each(|_| node.send(buyer, &orders));

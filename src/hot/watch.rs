@@ -10,7 +10,7 @@ use ringmain_wire::ids::PartitionId;
 
 use super::control::{Control, Seen};
 use super::keys::Sample;
-use super::loads::{Load, Loads};
+use super::loads::{Batch, Load, Loads};
 use super::pacing::{HOT_MAX, Pace};
 use super::work_of;
 
@@ -51,6 +51,8 @@ pub(super) enum Limit {
     Processor,
     Disk,
     Copies,
+    /// The way to the leader, which is another node.
+    Forwarding,
 }
 
 impl Limit {
@@ -59,6 +61,7 @@ impl Limit {
             Self::Processor => "processor",
             Self::Disk => "disk",
             Self::Copies => "copies",
+            Self::Forwarding => "forwarding",
         }
     }
 }
@@ -68,7 +71,7 @@ impl Limit {
 pub(super) struct Backlog {
     /// On their way to the disk.
     pub(super) unwritten: u64,
-    /// Those of its own partition that wait for a majority.
+    /// Those of its own partition that wait for a majority. For one that is sent on, all that wait for an answer of the same shard.
     pub(super) uncommitted: u64,
 }
 
@@ -98,7 +101,8 @@ pub(super) struct Watch {
     usual_busy: f64,
     /// What [`Self::others_behind`] was then.
     usual_behind: f64,
-    shards: u16,
+    /// How many shards the producers of a hot partition may have come to: those of this node, and of nodes that send its batches on.
+    pub(super) senders_max: u32,
     looked: Mono,
     span: Span,
     /// The most work a second that suspected partitions got done.
@@ -115,7 +119,7 @@ impl Watch {
             hot_share: HOT_SHARE_DEFAULT,
             usual_busy: 0.0,
             usual_behind: 0.0,
-            shards,
+            senders_max: u32::from(shards),
             looked: Mono(0),
             span,
             capacity: 0.0,
@@ -133,16 +137,16 @@ impl Watch {
         self.span.lacked_room = true;
     }
 
-    /// A batch of so many records and bytes was taken.
+    /// A batch was taken.
     pub(super) fn handle_batch(
         &mut self,
         now: Mono,
         partition: PartitionId,
-        (records, bytes): (u32, usize),
+        batch: Batch,
         sample: &Sample,
         ahead: Backlog,
     ) {
-        let (work, span) = (work_of(bytes), &mut self.span);
+        let (work, span) = (work_of(batch.bytes), &mut self.span);
         let above =
             |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
         let (disk, copies) = above(BACKLOG);
@@ -153,7 +157,7 @@ impl Watch {
         span.behind_any += if is_behind { work } else { 0 };
         span.batches += 1;
         span.batches_behind += u64::from(is_behind);
-        self.loads.add(now, partition, (records, bytes), sample, is_behind);
+        self.loads.add(now, partition, batch, sample, is_behind);
     }
 
     pub(super) fn is_due(&self, now: Mono) -> bool {
@@ -186,6 +190,7 @@ impl Watch {
             if let Some(limit) = limit.filter(|_| is_heavy(load)) {
                 load.suspicion = (load.suspicion + 1).min(SUSPICION_MAX);
                 if load.suspicion >= SUSPICION_HOT && load.heat.is_none() && hot < HOT_MAX {
+                    let limit = if load.is_sent_on { Limit::Forwarding } else { limit };
                     (load.heat, load.suspicion, hot) = (Some((now, limit)), SUSPICION_MAX, hot + 1);
                 }
             } else if is_held && load.fresh.work() > SHARE_PUSHED_BACK * work {
@@ -212,7 +217,8 @@ impl Watch {
         let behind_max = BEHIND_AT_EASE + BEHIND_OF_USUAL * self.usual_behind;
         let has_no_queue = span.behind_any as f64 <= behind_max * work && behind.unwrap_or(0.0) <= behind_max;
         let is_at_ease = has_time && has_no_queue && !span.lacked_room;
-        let seen = Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease };
+        let seen =
+            Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease, senders_max: self.senders_max };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());
     }
@@ -235,7 +241,7 @@ impl Watch {
             Some(control) => control.next(seen),
             None => is_overloaded.then(|| {
                 let usual = self.hot().map(Load::usual).sum();
-                Control::new(self.capacity, usual, f64::from(self.hot_share) / 100.0, self.shards)
+                Control::new(self.capacity, usual, f64::from(self.hot_share) / 100.0)
             }),
         };
     }
@@ -249,10 +255,10 @@ impl Watch {
         self.control.is_some_and(Control::spares_disk)
     }
 
-    /// What each shard of the node may let through for the hot partitions of this one, while they are pushed back.
+    /// What each shard may let through for the hot partitions of this one, while they are pushed back.
     pub(super) fn pace(&self) -> Option<Pace> {
         let work_per_second = self.control?.for_each_shard();
         let mut hot = self.hot().map(|load| load.partition);
-        Some(Pace { partitions: core::array::from_fn(|_| hot.next()), work_per_second })
+        Some(Pace { partitions: core::array::from_fn(|_| hot.next()), work_per_second, set_by: None })
     }
 }

@@ -1,4 +1,4 @@
-//! Hot partitions that this node leads. No metric holds a key.
+//! Hot partitions that this node leads or sends on. No metric holds a key.
 
 use ringmain_wire::native::hot::HotResponse;
 
@@ -13,7 +13,11 @@ pub(super) fn write(exposition: &mut Exposition, told: &HotResponse) {
         })
     };
     let name = "ringmain_partition_hot";
-    exposition.family(name, Kind::Gauge, "1 while a partition led here gets as much as its shard can take.");
+    exposition.family(
+        name,
+        Kind::Gauge,
+        "1 while a partition gets as much as its shard here can take or send on.",
+    );
     for (labels, heat) in hot() {
         exposition.sample(name, &format!("{labels},{}", label("limit", &heat.limit)), 1);
     }

@@ -37,7 +37,7 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     ),
     ("throttled_total", "throttled_total", "Requests and new connections that were above a quota."),
     ("throttled_ms", "throttled_seconds_total", "How long connections were to wait for quotas, added up."),
-    ("partitions_hot", "partitions_hot", "Partitions led here that get as much as the shard can take."),
+    ("partitions_hot", "partitions_hot", "Partitions that get as much as the shard can take or send on."),
     ("pushed_back_total", "pushed_back_total", "Times that a producer of a hot partition had to wait."),
     ("pushed_back_ms", "pushed_back_seconds_total", "How long those were to wait, added up."),
     ("disk_bytes", "disk_bytes", "Size of the disk of the data; only the first shard tells it."),

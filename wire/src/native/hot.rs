@@ -24,7 +24,8 @@ bodies! {
         pub node: NodeId,
         /// Its number there.
         pub shard: ShardId,
-        /// The partitions that it leads and that take a tenth of its writing at least, as far as the client may see their topics.
+        /// The partitions that it leads and that take a tenth of its writing at least, and hot ones that it sends on to their leaders; as far
+        /// as the client may see their topics.
         pub partitions: Vec<BusyPartition>,
     }
     /// One of them.
@@ -50,7 +51,7 @@ bodies! {
     }
     /// A partition gets more than its shard can take.
     pub struct Heat {
-        /// What does not keep up: `processor`, `disk` or `copies`.
+        /// What does not keep up: `processor`, `disk` or `copies`; `forwarding` at a node that does not lead the partition.
         pub limit: String,
         /// Since when, in milliseconds before now.
         pub for_ms: u64,

@@ -47,7 +47,7 @@ pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
-    ListChange, Outcome, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
+    ListChange, Outcome, PaceTold, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
 };
 pub use self::transactions::{
     AskTransaction, EnrolledCommit, TransactionAnswer, TransactionAnswered, TransactionQuestion,
@@ -57,7 +57,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 11;
+pub const VERSION: u16 = 12;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -84,6 +84,8 @@ pub const TRANSACTIONS_VERSION: u16 = 9;
 pub const FEW_LINKS_VERSION: u16 = 10;
 /// The first that tells of hot partitions.
 pub const HEAT_VERSION: u16 = 11;
+/// The first that slows down producers for the hot partitions of other nodes.
+pub const PACE_VERSION: u16 = 12;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -193,6 +195,8 @@ pub enum Kind {
     AskHeat = KINDS_FROM + 41,
     /// Answers that: [`HeatTold`].
     HeatTold = KINDS_FROM + 42,
+    /// How much the receiver may send on for the sender's hot partitions: [`PaceTold`].
+    PaceTold = KINDS_FROM + 43,
 }
 
 impl Kind {
@@ -241,6 +245,7 @@ impl Kind {
         Self::TransactionAnswered,
         Self::AskHeat,
         Self::HeatTold,
+        Self::PaceTold,
     ];
 
     /// The wire form.
@@ -282,6 +287,7 @@ impl Kind {
             Self::DecideUser | Self::DecideAcls => USERS_VERSION,
             Self::DecideQuota => QUOTAS_VERSION,
             Self::AskHeat | Self::HeatTold => HEAT_VERSION,
+            Self::PaceTold => PACE_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

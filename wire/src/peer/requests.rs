@@ -40,6 +40,15 @@ pub struct ProducedOn {
     pub append_time: TimestampMs,
 }
 
+/// Body of [`Kind::PaceTold`](super::Kind::PaceTold). It takes the place of the sender's last one, and holds for five seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct PaceTold {
+    /// Those whose producers are to wait; none when that is over.
+    pub partitions: Vec<PartitionId>,
+    /// What each shard of the receiver's node may let through for all of them together. A batch counts as its bytes and 4 KiB.
+    pub work_per_second: u64,
+}
+
 /// Body of [`Kind::Find`](super::Kind::Find): looks for an offset in a partition that the receiver leads or has a copy of.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct FindOn {

@@ -62,6 +62,20 @@ impl Client {
         Self::of_nodes(index, node..node + 1, seed)
     }
 
+    /// One that keeps to that node, and has so many bytes of records under way at most.
+    #[cfg(test)]
+    pub(super) fn through_node(index: usize, node: usize, seed: u64, buffer_bytes_max: usize) -> Self {
+        let mut client = Self::of_node(index, node, seed);
+        client.core.keep_to_one_node();
+        let config = ProducerConfig {
+            buffer_bytes_max,
+            record_bytes_max: buffer_bytes_max / 4,
+            ..ProducerConfig::default()
+        };
+        client.producer = client.core.open_producer(config);
+        client
+    }
+
     fn of_nodes(index: usize, nodes: Range<usize>, seed: u64) -> Self {
         let config = ClientConfig {
             client_name: format!("client {index}"),
@@ -145,6 +159,11 @@ impl World {
 
     pub(super) fn write(&mut self, index: usize, partition: Partition) {
         let length = self.random.between(8, self.plan.value_bytes_max as u64) as usize;
+        self.write_of(index, partition, length);
+    }
+
+    /// Writes a value of that length. Gives whether the client has taken it.
+    pub(super) fn write_of(&mut self, index: usize, partition: Partition, length: usize) -> bool {
         let payload = vec![index as u8; length];
         let Value(number) = self.history.handle_sent(index as u16, partition);
         let key = key_of(RecordTag(number));
@@ -158,10 +177,12 @@ impl World {
         };
         let Client { core, producer, .. } = &mut self.clients[index];
         // What is refused here was never sent: nobody will see it.
-        if core.append(Duration::from_nanos(self.now), *producer, &topic, &record, RecordTag(number)).is_err()
-        {
+        let appended =
+            core.append(Duration::from_nanos(self.now), *producer, &topic, &record, RecordTag(number));
+        if appended.is_err() {
             self.history.handle_refused(Value(number));
         }
+        appended.is_ok()
     }
 
     /// Reads each partition from where it was, and asks now and then where one ends.

@@ -6,7 +6,8 @@
 //! when), `faults`, `older`, `node` (processes and their turns), `files`, `wires` (the network), `clients`. `agreement` watches what nodes
 //! commit while they do, and `voters` when those change; in the end `judge` compares their copies, and the [history](crate::history) is
 //! judged. In some runs `topics` come and go, and with `growth` nodes and copies do. With `transactions` there are clients that have
-//! such. `scenarios` are known ways in which others lost data; in one of them a `recovery` is needed.
+//! such. `scenarios` are known ways in which others lost data; in one of them a `recovery` is needed. A `rush` makes a
+//! partition hot.
 
 mod agreement;
 mod arrival;
@@ -22,6 +23,8 @@ mod node;
 mod older;
 mod plan;
 mod recovery;
+#[cfg(test)]
+mod rush;
 pub mod scenarios;
 mod shards;
 mod topics;

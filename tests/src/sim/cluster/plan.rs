@@ -140,6 +140,8 @@ pub(super) struct Plan {
     /// In parts of a thousand by which steady clocks may be fast or slow.
     pub(super) drift_max: u64,
     pub(super) log_bytes_max: u64,
+    /// Of a log file. No more than that may wait for a majority.
+    pub(super) file_bytes: u64,
     pub(super) settle: SettleConfig,
     pub(super) retention_bytes: Option<u64>,
     /// `min.insync.replicas` of the topic at first.
@@ -148,6 +150,8 @@ pub(super) struct Plan {
     pub(super) topics_pass: bool,
     /// Nodes and copies do.
     pub(super) growth: Option<Growth>,
+    /// Nodes that only report their hot partitions, a bit for each.
+    pub(super) tolerant: u8,
     /// Clients have transactions.
     pub(super) transactions: Option<Habits>,
 }
@@ -183,11 +187,13 @@ impl Plan {
             shards_vary: random.chance(500),
             drift_max: if random.chance(250) { 50 } else { 0 },
             log_bytes_max: *random.pick(&[2 << 20, 64 << 20]),
+            file_bytes: 256 << 10,
             settle: draw_settling(random, MEMORY_BYTES),
             retention_bytes: (!retains_all).then(|| *random.pick(&[1, 4 << 10, 64 << 10])),
             in_sync_min: *topics.pick(&[1, 1, 2]),
             topics_pass: topics.chance(300),
             growth: None,
+            tolerant: 0,
             transactions: None,
         }
     }

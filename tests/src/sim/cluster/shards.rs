@@ -59,7 +59,7 @@ pub(super) fn make(
             entry_bytes_max: 192 << 10,
             chunk_bytes: 128 << 10,
             first_file_bytes: 128 << 10,
-            file_bytes: 256 << 10,
+            file_bytes: plan.file_bytes,
             log_bytes_max: plan.log_bytes_max,
             ..GroupCommitConfig::new(superblock.generation, LogId(shard), superblock.log_salt)
         };
@@ -71,7 +71,7 @@ pub(super) fn make(
             settle: plan.settle.clone(),
             upkeep: plan.upkeep(),
         };
-        let host = ShardHost::new(HostConfig {
+        let mut host = ShardHost::new(HostConfig {
             identity,
             store,
             lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
@@ -80,6 +80,9 @@ pub(super) fn make(
             damaged: damaged.clone(),
             former_logs: former_logs.take(),
         });
+        if plan.tolerant >> (node.get() - 1) & 1 == 1 {
+            host.set_hot_share(100);
+        }
         let this = Introduction {
             cluster,
             node,

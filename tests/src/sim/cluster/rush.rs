@@ -1,0 +1,132 @@
+//! A rush on one partition, through a node that does not lead it, while the usual clients write a little to all partitions.
+//!
+//! Processors take no time here: it is the disks that do not keep up.
+
+use core::ops::Range;
+
+use ringmain_shard::store::settle::SettleConfig;
+
+use super::clients::{Client, TOPIC};
+use super::plan::{Fault, MEMORY_BYTES};
+use super::scenarios::SCENARIOS;
+use super::{CLIENTS, Phase, QUIET, World, judge};
+use crate::history::Partition;
+use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
+
+const LEADER: usize = 0;
+const FORWARDER: usize = 1;
+/// The clients that make it, behind all others.
+const BUYERS: Range<usize> = CLIENTS + 1..CLIENTS + 13;
+const VALUE_BYTES: usize = 120 << 10;
+/// What each has under way.
+const BUFFER_BYTES: usize = 6 * VALUE_BYTES;
+/// Longer than a run takes.
+const ACTIVE: u64 = 120 * SECOND;
+
+struct Rush {
+    world: World,
+    partition: Partition,
+}
+
+impl Rush {
+    /// In a cluster in which only the node `strict` pushes back for its own sake.
+    fn begin(seed: u64, strict: usize) -> Self {
+        let mut world = World::new(seed, None);
+        let plan = &mut world.plan;
+        plan.calm(&SCENARIOS[0]);
+        (plan.faults, plan.active) = (vec![Fault::JumpOfClock], ACTIVE);
+        // Each shard leads some, and producers come to shards that do not own theirs.
+        (plan.partitions, plan.shards, plan.shards_vary) = (12, [2, 3, 1], false);
+        (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
+        (plan.log_bytes_max, plan.settle) = (256 << 20, SettleConfig::within(MEMORY_BYTES, 256 << 20));
+        (plan.value_bytes_max, plan.wish_gap_max) = (8, 10 * MILLISECOND);
+        (plan.topics_pass, plan.encrypts, plan.tolerant) = (false, false, !(1 << strict));
+        plan.file_bytes = 32 << 20;
+        world.clients.truncate(CLIENTS);
+        world.begin();
+        let through = |index| Client::through_node(index, FORWARDER, seed + index as u64, BUFFER_BYTES);
+        world.clients.extend((CLIENTS..BUYERS.end).map(through));
+        let mut rush = Self { world, partition: 0 };
+        rush.pass(QUIET);
+        for buyer in BUYERS {
+            rush.world.clients[buyer].core.refresh_topic(TOPIC);
+            rush.world.wake_client(buyer, 0);
+        }
+        while [LEADER, FORWARDER].iter().any(|&node| rush.led_by(node).len() < 4) {
+            assert!(rush.world.now < ACTIVE / 2, "the nodes do not come to lead a third each");
+            rush.pass(SECOND / 10);
+        }
+        rush.pass(SECOND / 2);
+        rush.partition = rush.led_by(LEADER)[0];
+        rush
+    }
+
+    fn led_by(&self, node: usize) -> Vec<Partition> {
+        let nodes = &self.world.nodes;
+        let leads = |id| judge::copies_of(nodes, id).any(|(at, copy)| at == node && copy.is_leading());
+        let partitions = (0..).zip(judge::partitions(nodes).unwrap_or_default());
+        partitions.filter(|&(_, id)| leads(id)).map(|(partition, _)| partition).collect()
+    }
+
+    fn pass(&mut self, time: u64) {
+        let until = self.world.now + time;
+        while self.world.now < until {
+            assert_eq!(self.world.go_on(), Ok(()));
+        }
+    }
+
+    /// The buyers send all that they can for so long. Gives how many records a second that were.
+    fn buy(&mut self, time: u64) -> u64 {
+        let (began, mut records) = (self.world.now, 0);
+        while self.world.now < began + time {
+            for buyer in BUYERS {
+                while self.world.write_of(buyer, self.partition, VALUE_BYTES) {
+                    records += 1;
+                }
+                self.world.wake_client(buyer, 0);
+            }
+            self.pass(5 * MILLISECOND);
+        }
+        records * SECOND / time
+    }
+
+    /// The buyers are slowed down after a second, and stay so.
+    fn push_back(&mut self) {
+        // Their buffers fill.
+        self.buy(SECOND / 4);
+        let unhindered = self.buy(SECOND / 2);
+        assert!(unhindered * VALUE_BYTES as u64 > 32 << 20, "{unhindered} a second are no rush");
+        self.buy(SECOND * 3 / 4);
+        for second in 0..3 {
+            let hindered = self.buy(SECOND);
+            let slowed = unhindered / 50..unhindered / 4;
+            assert!(slowed.contains(&hindered), "{hindered} of {unhindered} in second {second}");
+        }
+    }
+
+    /// All is put right, and what was acknowledged is looked for.
+    fn judge(mut self) {
+        self.world.heal();
+        while self.world.phase != Phase::Done {
+            assert_eq!(self.world.go_on(), Ok(()));
+        }
+    }
+}
+
+#[test]
+fn a_leader_slows_down_the_producers_of_another_node_and_nothing_is_lost_when_it_is_killed_meanwhile() {
+    let mut rush = Rush::begin(0, LEADER);
+    rush.push_back();
+    rush.world.strike(Fault::Kill, LEADER, LEADER, SECOND);
+    rush.buy(SECOND);
+    rush.judge();
+}
+
+#[test]
+fn a_node_that_sends_a_rush_on_slows_it_down_and_nothing_is_lost_when_it_is_killed_meanwhile() {
+    let mut rush = Rush::begin(1, FORWARDER);
+    rush.push_back();
+    rush.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);
+    rush.buy(SECOND / 2);
+    rush.judge();
+}
