@@ -228,8 +228,8 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
         grouped(1_000_000_u64.div_ceil((*records).max(1)))
     );
     let to_leader = busy.heat.as_ref().is_some_and(|heat| heat.limit == FORWARDING).then(|| {
-        "Send to the leader: these producers use a node that does not lead the partition. Kafka's clients find the leader by themselves, \
-         and so does the Rust client without through_one_node."
+        "Send to the leader, which `ringmain topic describe` names: these producers use another node. HTTP producers need the leader's \
+         address; the Rust client finds it without through_one_node."
             .to_owned()
     });
     let more_shards = (shards == 1).then(|| {

@@ -106,7 +106,11 @@ impl Loads {
         load.fresh.bytes += bytes as f64;
         load.keys.add(sample);
         load.behind += u64::from(is_behind);
-        (load.written, load.is_sent_on) = (now, is_sent_on);
+        load.written = now;
+        if core::mem::replace(&mut load.is_sent_on, is_sent_on) != is_sent_on {
+            // It has another leader, and is judged anew.
+            (load.heat, load.suspicion) = (None, 0);
+        }
     }
 
     fn place_of(&mut self, now: Mono, partition: PartitionId) -> &mut Load {

@@ -44,7 +44,8 @@ struct Shard {
     ahead: [Backlog; 2],
     /// How large they are.
     bytes: [usize; 2],
-    is_sent_on: bool,
+    /// Whether they are sent on.
+    is_sent_on: [bool; 2],
 }
 
 impl Shard {
@@ -56,7 +57,7 @@ impl Shard {
             other_work: 0,
             ahead: Default::default(),
             bytes: [BATCH_BYTES; 2],
-            is_sent_on: false,
+            is_sent_on: [false; 2],
         }
     }
 
@@ -85,7 +86,7 @@ impl Shard {
                         Batch {
                             records: 1,
                             bytes: self.bytes[usize::from(index > 0)],
-                            is_sent_on: self.is_sent_on,
+                            is_sent_on: self.is_sent_on[usize::from(index > 0)],
                         },
                         &Sample::default(),
                         self.ahead[usize::from(index > 0)],
@@ -293,12 +294,35 @@ fn the_pace_is_shared_among_the_shards_of_other_nodes_too() {
     assert!((CAPACITY / 25..CAPACITY / 15).contains(&got), "{got}");
 }
 
+fn limits(shard: &Shard) -> Vec<(u32, Limit)> {
+    shard.watch.hot().filter_map(|load| Some((load.partition.index.get(), load.heat?.1))).collect()
+}
+
 #[test]
-fn a_partition_that_is_sent_on_has_a_limit_of_its_own() {
-    let mut shard = Shard { is_sent_on: true, ..Shard::new() };
+fn what_is_sent_on_is_hot_when_it_takes_the_processor_and_is_judged_anew_with_another_leader() {
+    let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
     shard.run(6, &[4 * CAPACITY, 5]);
-    let limits: Vec<_> = shard.watch.hot().filter_map(|load| Some(load.heat?.1)).collect();
-    assert_eq!((limits, shard.watch.pace().is_some()), (vec![Limit::Forwarding], true));
+    assert_eq!(limits(&shard), [(0, Limit::Forwarding)]);
+    assert!(shard.watch.pace().is_some() && !shard.watch.spares_disk());
+    shard.is_sent_on[0] = false;
+    shard.run(6, &[4 * CAPACITY, 5]);
+    assert_eq!(limits(&shard), [(0, Limit::Processor)]);
+}
+
+#[test]
+fn a_long_way_to_the_leader_makes_nothing_hot() {
+    let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
+    shard.ahead[0].uncommitted = 16 << 20;
+    shard.run(20, &[CAPACITY / 4, CAPACITY / 5]);
+    assert_eq!(limits(&shard), []);
+}
+
+#[test]
+fn what_is_sent_on_is_no_reason_no_excuse_and_no_neighbour_for_a_disk_that_is_behind() {
+    let mut shard = Shard { is_sent_on: [false, true], ..Shard::new() };
+    shard.ahead[0].unwritten = 4 << 20;
+    shard.run(20, &[CAPACITY / 4, CAPACITY / 3]);
+    assert_eq!((limits(&shard), shard.watch.pace()), (vec![(0, Limit::Disk)], None));
 }
 
 /// A node of two shards with permissions, on which everybody may write.

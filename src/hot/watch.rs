@@ -51,7 +51,7 @@ pub(super) enum Limit {
     Processor,
     Disk,
     Copies,
-    /// The way to the leader, which is another node.
+    /// The processor, of a shard that sends the batches on to their leader.
     Forwarding,
 }
 
@@ -80,7 +80,9 @@ pub(super) struct Backlog {
 struct Span {
     busy: Duration,
     work: u64,
-    /// Work that found more ahead of it than [`BACKLOG`], and than [`BACKLOG_AT_EASE`].
+    /// The part of it that was not sent on.
+    led: u64,
+    /// Of that, what found more ahead of it than [`BACKLOG`]; and of all, more than [`BACKLOG_AT_EASE`].
     behind_disk: u64,
     behind_copies: u64,
     behind_any: u64,
@@ -151,8 +153,12 @@ impl Watch {
             |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
         let (disk, copies) = above(BACKLOG);
         span.work += work;
-        span.behind_disk += if disk { work } else { 0 };
-        span.behind_copies += if copies { work } else { 0 };
+        // Whether a leader elsewhere keeps up is for it to say: much may be on its way merely because that is long.
+        if !batch.is_sent_on {
+            span.led += work;
+            span.behind_disk += if disk { work } else { 0 };
+            span.behind_copies += if copies { work } else { 0 };
+        }
         let is_behind = above(BACKLOG_AT_EASE) != (false, false);
         span.behind_any += if is_behind { work } else { 0 };
         span.batches += 1;
@@ -169,19 +175,24 @@ impl Watch {
         let since = now.since(core::mem::replace(&mut self.looked, now));
         let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
         let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
-        let limit = if span.behind_disk * 2 > span.work {
+        let limit = if span.behind_disk * 2 > span.led {
             Some(Limit::Disk)
-        } else if span.behind_copies * 2 > span.work {
+        } else if span.behind_copies * 2 > span.led {
             Some(Limit::Copies)
         } else if busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9) {
             Some(Limit::Processor)
         } else {
             span.lacked_room.then_some(Limit::Disk)
         };
-        let is_heavy = |load: &Load| load.fresh.work() > (work / 3.0).max(WORK_MIN * seconds);
+        // What is sent on takes only the processor.
+        let counts_all = limit == Some(Limit::Processor);
+        let counted = if counts_all { work } else { span.led as f64 };
+        let is_heavy = |load: &Load| {
+            (counts_all || !load.is_sent_on) && load.fresh.work() > (counted / 3.0).max(WORK_MIN * seconds)
+        };
         let heavy: f64 =
             self.loads.0.iter().filter(|load| is_heavy(load)).map(|load| load.fresh.work()).sum();
-        let limit = limit.filter(|_| heavy > 0.0 && heavy >= SHARE_HOT * work);
+        let limit = limit.filter(|_| heavy > 0.0 && heavy >= SHARE_HOT * counted);
         // A shard that has slept has missed looks.
         let looks = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
         let mut hot = self.hot().count();
@@ -235,7 +246,11 @@ impl Watch {
 
     /// Begins to push back, goes on with it, or ends it. With nobody else on its shard a hot partition has all of it.
     fn steer(&mut self, seen: Seen, is_overloaded: bool) {
-        let has_bystanders = self.loads.0.iter().any(|load| load.is_bystander && load.suspicion == 0);
+        let lacks_time =
+            self.hot().any(|load| matches!(load.heat, Some((_, Limit::Processor | Limit::Forwarding))));
+        let suffers =
+            |load: &Load| load.is_bystander && load.suspicion == 0 && (lacks_time || !load.is_sent_on);
+        let has_bystanders = self.loads.0.iter().any(suffers);
         self.control = match self.control {
             _ if self.hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
@@ -250,9 +265,9 @@ impl Watch {
         self.loads.0.iter().filter(|load| load.heat.is_some())
     }
 
-    /// Whether hot partitions are pushed back so far that the disk has time to spare.
+    /// Whether hot partitions that are led here are pushed back so far that the disk has time to spare.
     pub(super) fn spares_disk(&self) -> bool {
-        self.control.is_some_and(Control::spares_disk)
+        self.control.is_some_and(Control::spares_disk) && self.hot().any(|load| !load.is_sent_on)
     }
 
     /// What each shard may let through for the hot partitions of this one, while they are pushed back.

@@ -1,9 +1,11 @@
 //! A rush on one partition, through a node that does not lead it, while the usual clients write a little to all partitions.
 //!
-//! Processors take no time here: it is the disks that do not keep up.
+//! The disks do not keep up with it. Processors take no time in the simulator, so the node in between is told what the rush would cost it.
 
 use core::ops::Range;
+use core::time::Duration;
 
+use ringmain_shard::host::Host;
 use ringmain_shard::store::settle::SettleConfig;
 
 use super::clients::{Client, TOPIC};
@@ -20,6 +22,8 @@ const BUYERS: Range<usize> = CLIENTS + 1..CLIENTS + 13;
 const VALUE_BYTES: usize = 120 << 10;
 /// What each has under way.
 const BUFFER_BYTES: usize = 6 * VALUE_BYTES;
+/// What a record costs the node in between: it is busy all the time when the disks are.
+const RECORD_TAKES: Duration = Duration::from_millis(3);
 /// Longer than a run takes.
 const ACTIVE: u64 = 120 * SECOND;
 
@@ -82,6 +86,8 @@ impl Rush {
             for buyer in BUYERS {
                 while self.world.write_of(buyer, self.partition, VALUE_BYTES) {
                     records += 1;
+                    let shards = &mut self.world.nodes[FORWARDER].shards;
+                    shards.iter_mut().for_each(|shard| shard.host.handle_work(RECORD_TAKES));
                 }
                 self.world.wake_client(buyer, 0);
             }
@@ -90,8 +96,8 @@ impl Rush {
         records * SECOND / time
     }
 
-    /// The buyers are slowed down after a second, and stay so.
-    fn push_back(&mut self) {
+    /// The buyers are slowed down after a second, and stay so. Gives what they got before.
+    fn push_back(&mut self) -> u64 {
         // Their buffers fill.
         self.buy(SECOND / 4);
         let unhindered = self.buy(SECOND / 2);
@@ -102,6 +108,7 @@ impl Rush {
             let slowed = unhindered / 50..unhindered / 4;
             assert!(slowed.contains(&hindered), "{hindered} of {unhindered} in second {second}");
         }
+        unhindered
     }
 
     /// All is put right, and what was acknowledged is looked for.
@@ -114,11 +121,13 @@ impl Rush {
 }
 
 #[test]
-fn a_leader_slows_down_the_producers_of_another_node_and_nothing_is_lost_when_it_is_killed_meanwhile() {
+fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_nothing_is_lost() {
     let mut rush = Rush::begin(0, LEADER);
-    rush.push_back();
-    rush.world.strike(Fault::Kill, LEADER, LEADER, SECOND);
-    rush.buy(SECOND);
+    let unhindered = rush.push_back();
+    rush.world.strike(Fault::Kill, LEADER, LEADER, ACTIVE);
+    rush.buy(6 * SECOND);
+    let later = rush.buy(SECOND / 2);
+    assert!(later > unhindered / 2, "{later} of {unhindered}: its pace has outlived it");
     rush.judge();
 }
 
