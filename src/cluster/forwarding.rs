@@ -40,7 +40,7 @@ use crate::metadata::controller::{
 use crate::metadata::layout::deciding;
 use crate::metadata::level::Level;
 use crate::metadata::{quotas, users};
-use crate::peer::{Kind, Peer, PeerFrame, encode};
+use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
 
 /// How long another node may take to answer: longer than a partition needs for another leader. One that hears nothing is given up
 /// sooner, see `echoes`.
@@ -103,7 +103,10 @@ impl ShardHost {
         let request = cluster.remote.next_number();
         let body = ProduceOn { request, partition, leader_only: acks != Acks::All };
         let sent = links.send(peer, encode(Kind::Produce, &body, [Bytes::copy_from_slice(batch)]));
-        sent.map_err(|_| Reason::NotLeader)?;
+        sent.map_err(|unsent| match unsent {
+            Unsent::Down => Reason::NotLeader,
+            Unsent::Full => Reason::OverBudget,
+        })?;
         let due = cluster.now + ANSWERED_WITHIN;
         let unanswered = cluster.remote.unanswered_bytes(peer);
         cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
