@@ -120,7 +120,7 @@ pub(super) struct ServeArguments {
     /// Whether log files full of large batches stay as segments, instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
-    /// Percent of what it took unhindered that a hot partition gets at least beside others; 100 never pushes back [default: 5].
+    /// Percent of what it took unhindered that a hot partition gets at least beside others; 100 on every node never pushes back [default: 5].
     #[arg(long, value_name = "PERCENT", value_parser = checked("storage.hot_share"))]
     hot_share: Option<String>,
     /// How fast each shard reads old records for copies on other nodes that lack them, in bytes a second [default: 32MiB].

@@ -97,6 +97,11 @@ impl HotDocument {
 }
 
 impl BusyDocument {
+    /// Whether its node only sends its batches on.
+    pub(crate) fn is_sent_on(&self) -> bool {
+        self.limit.as_deref() == Some(FORWARDING)
+    }
+
     /// In a cluster with so many `shards`.
     fn new(at: &ShardHeat, busy: &BusyPartition, shards: u32) -> Self {
         let heat = busy.heat.as_ref();
@@ -157,7 +162,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     let limit = match heat.limit.as_str() {
         "processor" => format!("the processor of {shard} can take"),
         "disk" => format!("the disk of {shard} can take"),
-        FORWARDING => format!("{shard} can send on to its leader"),
+        FORWARDING => format!("{shard} can send on to the node that leads it"),
         _ => format!("replication from {shard} can take"),
     };
     let keys = match busy.keys.as_deref() {
@@ -167,7 +172,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         Some([key, ..]) => format!("{} % of that has the key {}.", percent(key.share), shown(key)),
     };
     let waits = if heat.is_pushed_back {
-        " Its producers are pushed back for the sake of others; see serve --hot-share."
+        " Its producers are pushed back to this rate for the sake of others; see serve --hot-share."
     } else {
         ""
     };
@@ -296,7 +301,7 @@ mod tests {
         assert_eq!(
             busy.words.as_deref().unwrap(),
             "Partition 38 of orders gets as much as the processor of node 3, shard 1 can take. It is written 100,000 records and \
-             31.2 MiB a second. 100 % of that has the key \"sale-item-123\". Its producers are pushed back for the sake of others; see serve --hot-share."
+             31.2 MiB a second. 100 % of that has the key \"sale-item-123\". Its producers are pushed back to this rate for the sake of others; see serve --hot-share."
         );
         assert_eq!(names(&busy), ["salted_key", "more_partitions", "batches", "more_consumers"]);
         let numbers = [
@@ -330,7 +335,10 @@ mod tests {
     fn who_sends_through_another_node_is_told_to_go_to_the_leader() {
         let busy = sale_at(4, FORWARDING, None);
         assert!(
-            busy.words.as_ref().unwrap().contains("as much as node 3, shard 1 can send on to its leader."),
+            busy.words
+                .as_ref()
+                .unwrap()
+                .contains("as much as node 3, shard 1 can send on to the node that leads it."),
             "{busy:?}"
         );
         assert_eq!(names(&busy)[..2], ["to_leader", "salted_key"]);

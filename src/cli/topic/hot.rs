@@ -71,6 +71,8 @@ pub(in crate::cli) fn text(document: &HotDocument) -> String {
     let listed: Vec<_> = document.partitions.iter().enumerate().filter(is_listed).collect();
     for (_, busy) in &listed {
         let state = match (busy.hot, busy.pushed_back) {
+            (true, true) if busy.is_sent_on() => "hot to send on, pushed back",
+            (true, false) if busy.is_sent_on() => "hot to send on",
             (true, true) => "hot, pushed back",
             (true, false) => "hot",
             (false, _) => "keeps up",

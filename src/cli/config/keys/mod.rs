@@ -393,7 +393,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--hot-share",
         unit: "percent",
         default: "5",
-        what: "how much of what it took unhindered a hot partition gets at least beside others; 100 never pushes back",
+        what: "how much of what it took unhindered a hot partition gets at least beside others; 100 on every node never pushes back",
         check: |text| crate::cli::number::within(1..=100_u8)(text).map(drop),
     },
     Key {
