@@ -28,6 +28,11 @@ impl Broker {
         Self { address, security, client: OnceCell::new() }
     }
 
+    /// The same broker, over other connections.
+    pub(super) fn another(&self) -> Self {
+        Self::at(self.address, self.security.clone())
+    }
+
     /// The client that all requests of the caller share.
     ///
     /// # Errors

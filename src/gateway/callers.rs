@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::broker::Broker;
-use super::messages::Producers;
+use super::messages::{Producers, Ways};
 use super::problem::Problem;
 use super::traffic::now;
 use crate::access::vouching::Voucher;
@@ -44,6 +44,7 @@ pub(super) struct Caller {
     /// The same for what the node knows by itself. Answers keep the order of questions, and what other nodes are asked for takes longer.
     pub(super) here: Broker,
     pub(super) producers: Producers,
+    pub(super) ways: Ways,
     is_turned_away: watch::Sender<bool>,
 }
 
@@ -81,6 +82,7 @@ impl Door {
             broker: Broker::at(self.native, security.clone()),
             here: Broker::at(self.native, security),
             producers: Producers::default(),
+            ways: Ways::default(),
             is_turned_away,
         }
     }

@@ -25,7 +25,7 @@ pub(crate) use watch::HOT_SHARE_DEFAULT;
 const BATCH_WORK: u64 = 4096;
 
 /// What it costs a shard to take a batch of so many bytes.
-const fn work_of(bytes: usize) -> u64 {
+pub(crate) const fn work_of(bytes: usize) -> u64 {
     BATCH_WORK + bytes as u64
 }
 

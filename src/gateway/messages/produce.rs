@@ -17,6 +17,7 @@ use crate::gateway::answer::{At, json_with};
 use crate::gateway::callers::By;
 use crate::gateway::problem::Problem;
 use crate::gateway::query::{Parameter, Query};
+use crate::gateway::traffic;
 
 /// Largest body.
 pub(in crate::gateway) const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -111,17 +112,20 @@ pub(in crate::gateway) async fn produce(
             record.key = record.key.take().or_else(|| key.clone());
             record.partition = record.partition.or(partition);
         }
-        let client = caller.broker.client().await?;
+        let way = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
+        let (broker, producers) =
+            way.as_ref().map_or((&caller.broker, &caller.producers), |way| (&way.broker, &way.producers));
+        let client = broker.client().await?;
         let count = client.topic(&topic).await?.partitions();
         if records.as_slice().iter().filter_map(|record| record.partition).any(|index| index >= count) {
             // Others may have added it.
             client.refreshed_topic(&topic).await?;
         }
         let Some(name) = once else {
-            let mut outcomes = caller.producers.produce(client, &topic, records.as_slice()).await;
+            let mut outcomes = producers.produce(client, &topic, records.as_slice()).await;
             if outcomes.iter().all(is_of_no_topic) && client.refreshed_topic(&topic).await.is_ok() {
                 // Somebody has made the topic anew, and the records went to the former one.
-                outcomes = caller.producers.produce(client, &topic, records.as_slice()).await;
+                outcomes = producers.produce(client, &topic, records.as_slice()).await;
             }
             return answer(&records, &outcomes);
         };
