@@ -44,7 +44,7 @@ struct Shard {
     ahead: [Backlog; 2],
     /// How large they are.
     bytes: [usize; 2],
-    /// Whether they are sent on.
+    /// Whether those of the first two are sent on.
     is_sent_on: [bool; 2],
 }
 
@@ -86,7 +86,7 @@ impl Shard {
                         Batch {
                             records: 1,
                             bytes: self.bytes[usize::from(index > 0)],
-                            is_sent_on: self.is_sent_on[usize::from(index > 0)],
+                            is_sent_on: self.is_sent_on.get(index as usize) == Some(&true),
                         },
                         &Sample::default(),
                         self.ahead[usize::from(index > 0)],
@@ -301,6 +301,8 @@ fn limits(shard: &Shard) -> Vec<(u32, Limit)> {
 #[test]
 fn what_is_sent_on_is_hot_when_it_takes_the_processor_and_is_judged_anew_with_another_leader() {
     let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
+    // That a trickle waits for the disk does not hide it.
+    shard.ahead[1].unwritten = 4 << 20;
     shard.run(6, &[4 * CAPACITY, 5]);
     assert_eq!(limits(&shard), [(0, Limit::Forwarding)]);
     assert!(shard.watch.pace().is_some() && !shard.watch.spares_disk());
@@ -323,6 +325,10 @@ fn what_is_sent_on_is_no_reason_no_excuse_and_no_neighbour_for_a_disk_that_is_be
     shard.ahead[0].unwritten = 4 << 20;
     shard.run(20, &[CAPACITY / 4, CAPACITY / 3]);
     assert_eq!((limits(&shard), shard.watch.pace()), (vec![(0, Limit::Disk)], None));
+    // For a neighbour that is led here it is pushed back, and stays so.
+    let offered = [CAPACITY / 4, CAPACITY / 3, 2];
+    shard.run(4, &offered);
+    assert!((0..20).all(|_| shard.run(1, &offered) <= CAPACITY / 30));
 }
 
 /// A node of two shards with permissions, on which everybody may write.

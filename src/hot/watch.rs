@@ -56,6 +56,16 @@ pub(super) enum Limit {
 }
 
 impl Limit {
+    /// What is sent on takes only the processor.
+    const fn is_of_all(self) -> bool {
+        matches!(self, Self::Processor | Self::Forwarding)
+    }
+
+    /// Whether a partition adds to it, and waits for it.
+    const fn concerns(self, load: &Load) -> bool {
+        self.is_of_all() || !load.is_sent_on
+    }
+
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Processor => "processor",
@@ -91,6 +101,13 @@ struct Span {
     batches_behind: u64,
     /// Producers had to wait for room in memory or log.
     lacked_room: bool,
+}
+
+impl Span {
+    /// The work of the partitions that a limit concerns.
+    const fn work_at(&self, limit: Limit) -> f64 {
+        (if limit.is_of_all() { self.work } else { self.led }) as f64
+    }
 }
 
 /// One shard's.
@@ -175,36 +192,36 @@ impl Watch {
         let since = now.since(core::mem::replace(&mut self.looked, now));
         let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
         let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
-        let limit = if span.behind_disk * 2 > span.led {
-            Some(Limit::Disk)
-        } else if span.behind_copies * 2 > span.led {
-            Some(Limit::Copies)
-        } else if busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9) {
-            Some(Limit::Processor)
-        } else {
-            span.lacked_room.then_some(Limit::Disk)
+        let lacks_time = busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9);
+        let limits = [
+            (Limit::Disk, span.behind_disk * 2 > span.led),
+            (Limit::Copies, span.behind_copies * 2 > span.led),
+            (Limit::Processor, lacks_time),
+            (Limit::Disk, span.lacked_room),
+        ];
+        let is_heavy = |load: &Load, limit: Limit| {
+            limit.concerns(load) && load.fresh.work() > (span.work_at(limit) / 3.0).max(WORK_MIN * seconds)
         };
-        // What is sent on takes only the processor.
-        let counts_all = limit == Some(Limit::Processor);
-        let counted = if counts_all { work } else { span.led as f64 };
-        let is_heavy = |load: &Load| {
-            (counts_all || !load.is_sent_on) && load.fresh.work() > (counted / 3.0).max(WORK_MIN * seconds)
-        };
-        let heavy: f64 =
-            self.loads.0.iter().filter(|load| is_heavy(load)).map(|load| load.fresh.work()).sum();
-        let limit = limit.filter(|_| heavy > 0.0 && heavy >= SHARE_HOT * counted);
+        // The first that is reached because of one or two partitions, and their work.
+        let reached = limits.into_iter().filter(|&(_, is_reached)| is_reached).find_map(|(limit, _)| {
+            let heavy = self.loads.0.iter().filter(|load| is_heavy(load, limit));
+            let heavy: f64 = heavy.map(|load| load.fresh.work()).sum();
+            (heavy > 0.0 && heavy >= SHARE_HOT * span.work_at(limit)).then_some((limit, heavy))
+        });
+        let limit = reached.map(|(limit, _)| limit);
         // A shard that has slept has missed looks.
         let looks = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
         let mut hot = self.hot().count();
         for load in &mut self.loads.0 {
-            let is_held = self.control.is_some() && load.heat.is_some() && looks < SUSPICION_MAX;
-            if let Some(limit) = limit.filter(|_| is_heavy(load)) {
+            let held_at = load.heat.filter(|_| self.control.is_some() && looks < SUSPICION_MAX);
+            if let Some(limit) = limit.filter(|&limit| is_heavy(load, limit)) {
                 load.suspicion = (load.suspicion + 1).min(SUSPICION_MAX);
                 if load.suspicion >= SUSPICION_HOT && load.heat.is_none() && hot < HOT_MAX {
                     let limit = if load.is_sent_on { Limit::Forwarding } else { limit };
                     (load.heat, load.suspicion, hot) = (Some((now, limit)), SUSPICION_MAX, hot + 1);
                 }
-            } else if is_held && load.fresh.work() > SHARE_PUSHED_BACK * work {
+            } else if held_at.is_some_and(|(_, at)| load.fresh.work() > SHARE_PUSHED_BACK * span.work_at(at))
+            {
                 load.suspicion = SUSPICION_MAX;
             } else {
                 load.suspicion = load.suspicion.saturating_sub(looks);
@@ -215,7 +232,7 @@ impl Watch {
             }
         }
         let behind = self.others_behind(&span);
-        if limit.is_some() {
+        if let Some((_, heavy)) = reached {
             self.capacity = self.capacity.max(heavy / seconds);
         } else if self.loads.0.iter().all(|load| load.suspicion == 0) {
             self.capacity = 0.0;
@@ -228,8 +245,9 @@ impl Watch {
         let behind_max = BEHIND_AT_EASE + BEHIND_OF_USUAL * self.usual_behind;
         let has_no_queue = span.behind_any as f64 <= behind_max * work && behind.unwrap_or(0.0) <= behind_max;
         let is_at_ease = has_time && has_no_queue && !span.lacked_room;
+        let all = self.limits().map(|limit| span.work_at(limit)).fold(0.0, f64::max);
         let seen =
-            Seen { hot: hot_work / seconds, all: work / seconds, is_at_ease, senders_max: self.senders_max };
+            Seen { hot: hot_work / seconds, all: all / seconds, is_at_ease, senders_max: self.senders_max };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());
     }
@@ -246,11 +264,9 @@ impl Watch {
 
     /// Begins to push back, goes on with it, or ends it. With nobody else on its shard a hot partition has all of it.
     fn steer(&mut self, seen: Seen, is_overloaded: bool) {
-        let lacks_time =
-            self.hot().any(|load| matches!(load.heat, Some((_, Limit::Processor | Limit::Forwarding))));
-        let suffers =
-            |load: &Load| load.is_bystander && load.suspicion == 0 && (lacks_time || !load.is_sent_on);
-        let has_bystanders = self.loads.0.iter().any(suffers);
+        let suffers = |load: &Load| self.limits().any(|limit| limit.concerns(load));
+        let has_bystanders =
+            self.loads.0.iter().any(|load| load.is_bystander && load.suspicion == 0 && suffers(load));
         self.control = match self.control {
             _ if self.hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
@@ -263,6 +279,11 @@ impl Watch {
 
     pub(super) fn hot(&self) -> impl Iterator<Item = &Load> {
         self.loads.0.iter().filter(|load| load.heat.is_some())
+    }
+
+    /// Those that hot partitions have reached.
+    fn limits(&self) -> impl Iterator<Item = Limit> {
+        self.loads.0.iter().filter_map(|load| Some(load.heat?.1))
     }
 
     /// Whether hot partitions that are led here are pushed back so far that the disk has time to spare.
