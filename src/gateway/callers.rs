@@ -160,7 +160,9 @@ impl Callers {
     }
 
     fn forget_idle(&self, now: Instant) {
-        self.lock().retain(|_, known| !known.is_idle() || now < known.used + IDLE_FOR);
+        let mut all = self.lock();
+        all.retain(|_, known| !known.is_idle() || now < known.used + IDLE_FOR);
+        all.values().for_each(|known| known.caller.ways.close_idle(now));
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Who, Known>> {

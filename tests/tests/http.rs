@@ -574,3 +574,19 @@ fn keys_work_after_lines_are_gone_that_nobody_has_read() {
     assert_eq!(send("second").status, 409, "nobody knows where its record is, and it must not land twice");
     node.stop().unwrap();
 }
+
+#[test]
+fn a_topic_that_gets_much_uses_added_partitions_at_once_and_is_found_when_it_was_made_anew() {
+    let directory = directory();
+    let (_node, http) = start(directory.path());
+    create(&http, "orders", 1);
+    let send = |body: &Value| http.post("/v1/topics/orders/messages", body);
+    assert_eq!(send(&json!({ "value": "x".repeat(300 << 10) })).status, 201);
+    assert_eq!(http.post("/v1/topics/orders/partitions", &json!({ "partitions": 100 })).status, 200);
+    let order = json!({ "key": "sale-item-123", "value": "an order" });
+    assert_eq!(send(&order).json(), json!({ "partition": 38, "offset": 0 }));
+    assert_eq!(http.send("DELETE", "/v1/topics/orders", &[], b"").status, 200);
+    assert_eq!(send(&order).status, 404);
+    create(&http, "orders", 1);
+    assert_eq!(send(&order).json(), json!({ "partition": 0, "offset": 0 }));
+}

@@ -112,15 +112,18 @@ pub(in crate::gateway) async fn produce(
             record.key = record.key.take().or_else(|| key.clone());
             record.partition = record.partition.or(partition);
         }
-        let way = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
-        let (broker, producers) =
-            way.as_ref().map_or((&caller.broker, &caller.producers), |way| (&way.broker, &way.producers));
-        let client = broker.client().await?;
-        let count = client.topic(&topic).await?.partitions();
+        let common = caller.broker.client().await?;
+        let mut known = common.topic(&topic).await?;
+        let count = known.partitions();
         if records.as_slice().iter().filter_map(|record| record.partition).any(|index| index >= count) {
             // Others may have added it.
-            client.refreshed_topic(&topic).await?;
+            known = common.refreshed_topic(&topic).await?;
         }
+        let way = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
+        let (client, producers) = match &way {
+            Some(way) => (way.client(common, &topic, &known).await?, &way.producers),
+            None => (common, &caller.producers),
+        };
         let Some(name) = once else {
             let mut outcomes = producers.produce(client, &topic, records.as_slice()).await;
             if outcomes.iter().all(is_of_no_topic) && client.refreshed_topic(&topic).await.is_ok() {

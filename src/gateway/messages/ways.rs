@@ -2,9 +2,10 @@
 //! behind a proxy everybody is one caller: all that they ask for would wait for one hot partition.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ringmain_client::{Client, ClientError, Topic};
 use tokio::time::Instant;
 
 use super::producers::Producers;
@@ -16,14 +17,35 @@ const MUCH_WORK: u64 = 256 << 10;
 const COUNTED_FOR: Duration = Duration::from_secs(1);
 /// Topics of one caller that have a way at a time.
 const WAYS_MAX: usize = 4;
-/// One that has had no request for so long is closed.
+/// One that has had no request for so long is closed. One whose topic has not got much for so long gives way to another.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// For the records of one topic.
 #[derive(Debug)]
 pub(super) struct Way {
-    pub(super) broker: Broker,
+    broker: Broker,
     pub(super) producers: Producers,
+}
+
+impl Way {
+    /// Its client, which knows the same of the topic as `common`, where that is `known`: a key has one partition on both.
+    ///
+    /// # Errors
+    /// When the broker cannot be reached, or the topic is gone.
+    pub(super) async fn client(
+        &self,
+        common: &Client,
+        topic: &str,
+        known: &Topic,
+    ) -> Result<&Client, ClientError> {
+        let client = self.broker.client().await?;
+        let own = client.topic(topic).await?;
+        if (own.id, own.partitions()) != (known.id, known.partitions()) {
+            client.refreshed_topic(topic).await?;
+            common.refreshed_topic(topic).await?;
+        }
+        Ok(client)
+    }
 }
 
 /// Those of one caller.
@@ -32,11 +54,23 @@ pub(in crate::gateway) struct Ways(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By topic, each with the time of its last request.
-    open: BTreeMap<String, (Arc<Way>, Instant)>,
-    /// What other topics were written, and since when.
+    open: BTreeMap<String, Open>,
+    /// What topics were written, and since when.
     work: BTreeMap<String, u64>,
     counted_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Open {
+    way: Arc<Way>,
+    used: Instant,
+    got_much: Instant,
+}
+
+impl Open {
+    fn is_idle(&self) -> bool {
+        Arc::strong_count(&self.way) == 1
+    }
 }
 
 impl Ways {
@@ -48,20 +82,30 @@ impl Ways {
         bytes: usize,
         common: &Broker,
     ) -> Option<Arc<Way>> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.open.retain(|name, (way, used)| {
-            name == topic || Arc::strong_count(way) > 1 || now - *used < KEPT_FOR
-        });
-        if let Some((way, used)) = known.open.get_mut(topic) {
-            *used = now;
-            return Some(Arc::clone(way));
+        let mut known = self.lock();
+        let is_much = known.count(now, topic, bytes) >= MUCH_WORK;
+        if let Some(open) = known.open.get_mut(topic) {
+            (open.used, open.got_much) = (now, if is_much { now } else { open.got_much });
+            return Some(Arc::clone(&open.way));
         }
-        if known.open.len() >= WAYS_MAX || known.count(now, topic, bytes) < MUCH_WORK {
+        if is_much && known.open.len() >= WAYS_MAX {
+            known.open.retain(|_, open| !open.is_idle() || now < open.got_much + KEPT_FOR);
+        }
+        if !is_much || known.open.len() >= WAYS_MAX {
             return None;
         }
         let way = Arc::new(Way { broker: common.another(), producers: Producers::default() });
-        known.open.insert(topic.to_owned(), (Arc::clone(&way), now));
+        known.open.insert(topic.to_owned(), Open { way: Arc::clone(&way), used: now, got_much: now });
         Some(way)
+    }
+
+    /// Closes those that nobody has used for a while.
+    pub(in crate::gateway) fn close_idle(&self, now: Instant) {
+        self.lock().open.retain(|_, open| !open.is_idle() || now < open.used + KEPT_FOR);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -110,6 +154,9 @@ mod tests {
         assert_eq!(taken.len(), WAYS_MAX);
         assert!(choose(KEPT_FOR, "further").is_none());
         taken.pop();
+        assert!(ways.choose(began + KEPT_FOR, "3", 10, &common()).is_some(), "a trickle is left of it");
         assert!(choose(KEPT_FOR, "further").is_some());
+        ways.close_idle(began + KEPT_FOR * 2);
+        assert_eq!(ways.lock().open.keys().collect::<Vec<_>>(), ["0", "1", "2"]);
     }
 }
