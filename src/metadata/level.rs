@@ -8,7 +8,8 @@
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 use ringmain_wire::peer::{
-    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
+    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
+    USERS_VERSION, VERSION_MIN,
 };
 
 use crate::host::ShardHost;
@@ -18,13 +19,14 @@ use crate::host::ShardHost;
 pub struct Level(u8);
 
 /// By level, the first version of the protocol between nodes that reads it.
-const SINCE: [u16; 6] = [
+const SINCE: [u16; 7] = [
     VERSION_MIN,
     METADATA_KINDS_VERSION,
     USERS_VERSION,
     QUOTAS_VERSION,
     LAYOUT_VERSION,
     TRANSACTIONS_VERSION,
+    SAFEGUARDS_VERSION,
 ];
 
 impl Level {
@@ -40,8 +42,10 @@ impl Level {
     pub const LAYOUT: Self = Self(4);
     /// There are transactions.
     pub const TRANSACTIONS: Self = Self(5);
+    /// The cluster records what guards it against a misconfigured node, such as whether logins are required.
+    pub const SAFEGUARDS: Self = Self(6);
     /// What this release reads.
-    pub const NEWEST: Self = Self::TRANSACTIONS;
+    pub const NEWEST: Self = Self::SAFEGUARDS;
 
     /// Why there are none yet.
     pub(crate) const TRANSACTIONS_TOO_EARLY: &str =

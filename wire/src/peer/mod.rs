@@ -57,7 +57,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest version that this code speaks.
-pub const VERSION: u16 = 12;
+pub const VERSION: u16 = 13;
 /// The oldest.
 pub const VERSION_MIN: u16 = 1;
 /// The first that reads changes of single consumer groups' settings in the metadata log.
@@ -86,6 +86,8 @@ pub const FEW_LINKS_VERSION: u16 = 10;
 pub const HEAT_VERSION: u16 = 11;
 /// The first that slows down producers for the hot partitions of other nodes.
 pub const PACE_VERSION: u16 = 12;
+/// The first that reads level 6 of the metadata log, in which the cluster records whether it requires logins.
+pub const SAFEGUARDS_VERSION: u16 = 13;
 
 /// The first number of a kind: APIs of clients are counted from 0.
 const KINDS_FROM: u16 = 0x8000;
