@@ -94,10 +94,11 @@ impl Links {
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
         let host = ends.map(|ends| host_of(ends.remote.ip()));
         let judged = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
-            proof.check(hello.from.node, self.needs_tls)?;
+            self.check_proof(hello.from.node, proof)?;
             self.check_former(&hello.from)?;
             self.check_claim(&hello, proof, host.as_deref())?;
             let version = judge_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
+            self.note_proof(hello.from.node, proof, effects);
             self.make_way(now, &hello.from, effects)?;
             Ok((version, hello.from))
         });

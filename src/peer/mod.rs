@@ -21,7 +21,7 @@ mod proof;
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ringmain_shard::effect::{DialToken, Effect, Effects};
@@ -143,6 +143,8 @@ pub struct Links {
     version_min: u16,
     /// They have to encrypt.
     needs_tls: bool,
+    /// Peers that have shown their certificate since this node started.
+    certified: BTreeSet<NodeId>,
     roster: Roster,
     applicants: VecDeque<Applicant>,
 }
@@ -179,6 +181,7 @@ impl Links {
             is_closed: false,
             version_min: VERSION_MIN,
             needs_tls: false,
+            certified: BTreeSet::new(),
             roster: Roster::default(),
             applicants: VecDeque::new(),
         };
@@ -309,16 +312,17 @@ impl Links {
         proof: Proof,
         effects: &mut Effects<M>,
     ) {
-        let to = self.dials.remove(&dial);
-        let Some((to, link)) = to.and_then(|to| Some((to, self.links.get_mut(&to)?))) else {
+        let Some(to) = self.dials.remove(&dial).filter(|to| self.links.contains_key(to)) else {
             effects.push(Effect::Close { connection });
             return;
         };
-        if let Err(refusal) = proof.check(to.node, self.needs_tls) {
+        if let Err(refusal) = self.check_proof(to.node, proof) {
             effects.push(Effect::Close { connection });
             self.note(now, to, &format!("is not talked to: {}", refusal.message), ReportWhen::AtOnce);
             return self.lose(now, to, Loss::Silent);
         }
+        self.note_proof(to.node, proof, effects);
+        let link = self.links.get_mut(&to).expect("checked above");
         link.handle_connected(now, connection);
         let deadline = link.deadline();
         self.expect(deadline);

@@ -1,9 +1,11 @@
 //! What a connection proves of who is at its other end: names of hosts prove nothing, since nodes join, move and share them.
 
-use ringmain_shard::event::Encryption;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::{ConnectionId, Encryption};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Reason, Refusal};
 
+use super::Links;
 use crate::tls::node_of;
 
 /// By what the other end has shown.
@@ -43,9 +45,87 @@ impl Proof {
     }
 }
 
+impl Links {
+    /// Checks that a connection may belong to `node`. While a cluster migrates to TLS, plain connections are accepted only for nodes that
+    /// have not shown a certificate yet.
+    pub(super) fn check_proof(&self, node: NodeId, proof: Proof) -> Result<(), Refusal> {
+        proof.check(node, self.needs_tls)?;
+        if proof == Proof::Plain && self.certified.contains(&node) {
+            let message = format!(
+                "a connection without TLS claims to be node {node}, which has used TLS before; start that node with --tls-node-ca, or \
+                 stop all nodes to turn TLS off"
+            );
+            return Err(Refusal { reason: Reason::Unproven.number(), message });
+        }
+        Ok(())
+    }
+
+    /// Remembers that `node` has shown its certificate, and closes the plain connections that were accepted in its name.
+    pub(super) fn note_proof<M>(&mut self, node: NodeId, proof: Proof, effects: &mut Effects<M>) {
+        if proof == Proof::Plain || !self.certified.insert(node) {
+            return;
+        }
+        let plain = self.incoming.iter().filter(|(_, incoming)| {
+            incoming.proof == Proof::Plain && incoming.from().is_some_and(|from| from.peer.node == node)
+        });
+        let plain: Vec<ConnectionId> = plain.map(|(&connection, _)| connection).collect();
+        plain.into_iter().for_each(|connection| self.hang_up(connection, effects));
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use ringmain_shard::effect::Effect;
+    use ringmain_shard::event::Received;
+    use ringmain_shard::time::Mono;
+    use ringmain_wire::ids::ShardId;
+    use ringmain_wire::peer::{Hello, Introduction, Kind, VERSION, encode};
+
     use super::*;
+    use crate::peer::PeerAddress;
+
+    fn introduction(node: u32) -> Introduction {
+        Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() }
+    }
+
+    /// Node 1, whose peers are nodes 2 and 3.
+    fn links() -> Links {
+        let peer = |node| PeerAddress { node: NodeId(node), host: "host".to_owned(), port: 1 };
+        Links::new(introduction(1), vec![peer(2), peer(3)])
+    }
+
+    /// Connects to `links` as `node`, and returns the connection.
+    fn greet(links: &mut Links, slot: u32, node: u32, proof: Proof) -> ConnectionId {
+        let (connection, mut effects) = (ConnectionId { slot, generation: 0 }, Effects::<()>::new());
+        links.handle_accepted(Mono(0), connection, (proof, None), &mut effects);
+        let from = introduction(node);
+        let hello = Hello { version_min: 1, version_max: VERSION, node: NodeId(1), shard: ShardId(0), from };
+        let hello = encode(Kind::Hello, &hello, []).concat();
+        links.handle_received(Mono(0), connection, Received::Lent(&hello), &mut effects);
+        connection
+    }
+
+    #[test]
+    fn a_plain_connection_cannot_claim_to_be_a_node_that_has_connected_with_tls() {
+        let mut links = links();
+        let real = greet(&mut links, 0, 2, Proof::Certificate(Some(NodeId(2))));
+        let plain = greet(&mut links, 1, 2, Proof::Plain);
+        let not_migrated = greet(&mut links, 2, 3, Proof::Plain);
+        assert_eq!([real, plain, not_migrated].map(|it| links.has(it)), [true, false, true]);
+    }
+
+    #[test]
+    fn plain_connections_in_the_name_of_a_node_end_when_it_is_reached_with_tls() {
+        let (mut links, mut effects) = (links(), Effects::<()>::new());
+        let early = greet(&mut links, 0, 2, Proof::Plain);
+        assert!(links.has(early));
+        links.poll(Mono(0), &mut effects);
+        let Some(&Effect::Connect { dial, .. }) = effects.first() else { panic!("{effects:?}") };
+        let dialled = ConnectionId { slot: 1, generation: 0 };
+        links.handle_connected(Mono(0), dial, dialled, Proof::Certificate(Some(NodeId(2))), &mut effects);
+        let late = greet(&mut links, 2, 2, Proof::Plain);
+        assert_eq!([dialled, early, late].map(|it| links.has(it)), [true, false, false]);
+    }
 
     #[test]
     fn a_node_is_believed_what_its_certificate_says() {
