@@ -120,8 +120,8 @@ pub(super) struct ServeArguments {
     /// Whether log files full of large batches stay as segments, instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
-    /// Percent of what it took unhindered that a hot partition gets at least beside others; 100 on every node never pushes back [default: 5].
-    #[arg(long, value_name = "PERCENT", value_parser = checked("storage.hot_share"))]
+    /// Throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither [default: auto].
+    #[arg(long, value_name = "PERCENT|auto", value_parser = checked("storage.hot_share"))]
     hot_share: Option<String>,
     /// How fast each shard reads old records for copies on other nodes that lack them, in bytes a second [default: 32MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("cluster.catch_up_rate"))]
@@ -188,7 +188,9 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
-    setup = setup.with_hot_share(values.get("storage.hot_share", within(1..=100_u8))?);
+    if let Some(percent) = values.get("storage.hot_share", |text| parse_auto(text, within(1..=100_u8)))? {
+        setup = setup.with_hot_share(percent);
+    }
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();

@@ -16,10 +16,11 @@ use super::timestamps::TimeLimits;
 use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
 use crate::access::permissions::Operation;
 use crate::host::ShardHost;
+use crate::host::congestion::Demand;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::Asking;
+use crate::host::peers::{Asking, bulk_slots};
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
@@ -40,6 +41,8 @@ pub(crate) struct Producing {
     arrived: Mono,
     /// It is a part of a larger request, which is answered when all of that is settled.
     is_portion: bool,
+    /// The slots of [`Asking::BulkProduce`] that it takes for each shard to which it forwards batches.
+    bulk_slots: usize,
 }
 
 /// The batches of a request that another shard sent here.
@@ -74,20 +77,27 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let here = self.identity.shard;
-        let is_full = |owner: &ShardId| *owner != here && !self.peers.has_room(*owner, Asking::Produce);
-        if let Some(full) = parts.clone().map(|part| self.owner(part.partition)).find(is_full) {
+        let elsewhere = parts.clone().map(|part| (self.owner(part.partition), part.batch.len()));
+        let elsewhere = elsewhere.filter(|&(owner, _)| owner != here);
+        let sizes = elsewhere.clone().map(|(_, bytes)| bytes);
+        let bulk_slots = sizes.clone().max().map_or(0, |largest| {
+            let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.identity.shards - 1));
+            bulk_slots(per_shard, self.connections.get(&from.connection).map_or(0, Connection::outstanding))
+        });
+        let lanes = [Asking::BulkProduce, Asking::Produce].into_iter().skip(usize::from(bulk_slots == 0));
+        let mut needed = elsewhere.flat_map(|(owner, _)| lanes.clone().map(move |lane| (owner, lane)));
+        let full = needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane));
+        drop(needed);
+        if let Some((owner, lane)) = full {
             self.congestion.keep_turn(from.connection);
-            self.peers.stall(full, Asking::Produce, from.connection);
+            self.peers.stall(owner, lane, from.connection);
             return Flow::Wait;
         }
         let is_portion = form.is_none();
-        let bytes_here: usize = if is_portion && self.portions.has_waited(now.mono, from.connection) {
-            0
-        } else {
-            let own = parts.clone().filter(|part| self.owner(part.partition) == here);
-            own.map(|part| self.bytes_for_store(part.partition, part.batch)).sum()
-        };
-        if self.must_wait_for_room(now.mono, from.connection, bytes_here) {
+        let may_wait = !(is_portion && self.portions.has_waited(now.mono, from.connection));
+        let own = parts.clone().filter(|part| may_wait && self.owner(part.partition) == here);
+        let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
+        if self.must_wait_for_room(now.mono, from.connection, demand) {
             return Flow::Wait;
         }
         let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -107,6 +117,7 @@ impl ShardHost {
             missing,
             arrived,
             is_portion,
+            bulk_slots,
         }));
         self.trace_received(arrived);
         let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
@@ -156,6 +167,7 @@ impl ShardHost {
         }
         for (owner, batches) in forwarded {
             self.peers.handle_asked(owner, Asking::Produce);
+            self.peers.take_bulk_slots(owner, bulk_slots);
             let mail = Mail::Produce { request: number, acks, batches, sent: now.mono };
             effects.push(Effect::Mail { to: owner, mail });
         }
@@ -279,9 +291,13 @@ impl ShardHost {
     pub(crate) fn handle_produced_there(
         &mut self,
         now: Mono,
+        shard: ShardId,
         number: RequestNumber,
         parts: Vec<(u32, ProducedPart)>,
     ) {
+        if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
+            self.peers.release_bulk_slots(shard, producing.bulk_slots);
+        }
         for (place, part) in parts {
             let place = place as usize;
             let result = part.result.clone();

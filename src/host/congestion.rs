@@ -1,5 +1,8 @@
-//! Producers whose batches find no room before more has been settled: they wait for a while instead of being refused, and
-//! what a connection has sent behind such a batch stays in its socket. What other shards and nodes have sent on waits here.
+//! The queue of produce requests that the store cannot take yet, because it lacks room or their partition's window is full.
+//!
+//! They wait for a while instead of being refused. What a connection has sent behind such a request stays in its socket; batches that other
+//! shards and nodes have forwarded are held here. Requests are admitted in order of arrival, except that those with [`Priority::High`]
+//! do not join the queue while the store can take them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
-use ringmain_shard::store::MemoryOwner;
+use ringmain_shard::store::{MemoryOwner, Store};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{PartitionId, ShardId};
 
@@ -15,6 +18,7 @@ use super::ShardHost;
 use super::mail::{Mail, RequestNumber};
 use crate::data::produce::is_too_large;
 use crate::data::{Acks, ForwardedBatch};
+use crate::hot::{BulkWindows, Priority};
 use crate::peer::Peer;
 
 /// How long a request waits before it is refused: far longer than settling takes, far shorter than clients wait.
@@ -36,6 +40,38 @@ pub(crate) struct Congestion {
     sent_on_bytes: usize,
     /// Requests that have waited so far.
     waits: u64,
+    /// For how long the queue has been occupied, up to when it last became empty, and since when it has been occupied again.
+    waited: Duration,
+    occupied_since: Option<Mono>,
+}
+
+/// What a produce request needs of this shard's store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Demand {
+    bytes: usize,
+    priority: Priority,
+}
+
+impl Demand {
+    /// The demand of these batches. Those of partitions that another node leads, and those that no topic takes, need nothing.
+    pub(crate) fn of<'a>(
+        host: &ShardHost,
+        batches: impl Iterator<Item = (PartitionId, &'a [u8])> + Clone,
+    ) -> Self {
+        let stored =
+            batches.filter(|&(partition, batch)| !is_too_large(batch) && !host.is_left_to_others(partition));
+        let priority = host.hot.windows.priority(stored.clone().map(|(partition, _)| partition));
+        Self { bytes: stored.map(|(_, batch)| batch.len()).sum(), priority }
+    }
+
+    /// Whether the store can take it now, or will refuse it however long it waits.
+    fn fits(self, store: &mut Store, windows: &BulkWindows) -> bool {
+        match self.priority {
+            Priority::Bulk(partition) if windows.is_full(partition) => false,
+            Priority::High if store.fits_now(self.bytes) => true,
+            _ => store.has_room_for(self.bytes),
+        }
+    }
 }
 
 /// Batches that came to another shard or node first.
@@ -80,13 +116,14 @@ struct Admitted {
     /// It has waited for too long: nothing that it has sent waits any longer, or its client would hear of the refusal only
     /// after as long again for each request behind it.
     is_overdue: bool,
+    /// Its first request was taken. Further bulk requests that it has sent follow while they fit, which saves a turn for each.
+    is_served: bool,
 }
 
 #[derive(Debug)]
 struct Waiting {
     who: Who,
-    /// What the store needs room for.
-    bytes: usize,
+    demand: Demand,
     /// When it is refused, if there is no room then.
     due: Mono,
 }
@@ -102,32 +139,39 @@ impl Congestion {
         self.waits
     }
 
+    /// For how long at least one request has waited so far.
+    pub(crate) fn waited(&self, now: Mono) -> Duration {
+        self.waited + self.occupied_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
     /// What was sent on and waits, with the batches in it that the store needs no room for. Those of connections are in their frames.
     pub(crate) const fn memory(&self) -> MemoryOwner {
         MemoryOwner { name: "waiting_batches", bytes: self.sent_on_bytes, bytes_max: Some(SENT_ON_BYTES_MAX) }
     }
 
-    /// Whether the next request of `connection`, with batches of `bytes`, has to wait; [`Congestion::admit`] tells when it
-    /// no longer has to. Nobody is served before those who came first.
+    /// Whether the next request of `connection` has to wait; [`Congestion::admit`] says when it no longer has to.
     fn must_wait(
         &mut self,
         now: Mono,
         connection: ConnectionId,
-        bytes: usize,
-        has_room: impl FnOnce(usize) -> bool,
+        demand: Demand,
+        fits: impl FnOnce(Demand) -> bool,
     ) -> bool {
         if self.passed.remove(&connection) {
             return false;
         }
-        if let Some(admitted) = self.admitted.filter(|admitted| admitted.connection == connection) {
-            self.admitted = Some(admitted).filter(|admitted| admitted.is_overdue);
-            return false;
+        let mut is_next = self.is_next(demand);
+        if let Some(admitted) = self.admitted.as_mut().filter(|admitted| admitted.connection == connection) {
+            if !core::mem::replace(&mut admitted.is_served, true) || admitted.is_overdue {
+                return false;
+            }
+            is_next |= matches!(demand.priority, Priority::Bulk(_));
         }
-        if self.waiting.is_empty() && has_room(bytes) {
+        if is_next && fits(demand) {
             return false;
         }
         if !self.waiting.iter().any(|waiting| waiting.is_of(connection)) {
-            self.push(now, Who::Connection(connection), bytes);
+            self.push(now, Who::Connection(connection), demand);
         }
         true
     }
@@ -135,14 +179,22 @@ impl Congestion {
     /// The next request of `connection` has to wait for another shard. If it was its turn here, it does not wait here again: while both
     /// are busy, it would go from one queue to the other for ever.
     pub(crate) fn keep_turn(&mut self, connection: ConnectionId) {
-        if self.admitted.take_if(|admitted| admitted.connection == connection).is_some() {
+        let has_turn = |admitted: &mut Admitted| {
+            admitted.connection == connection && (!admitted.is_served || admitted.is_overdue)
+        };
+        if self.admitted.take_if(has_turn).is_some() {
             self.passed.insert(connection);
         }
     }
 
-    /// Whether `bytes` that were sent on have to wait.
-    fn must_hold(&self, bytes: usize, has_room: impl FnOnce(usize) -> bool) -> bool {
-        bytes > 0 && !(self.waiting.is_empty() && has_room(bytes))
+    /// Whether forwarded batches have to wait.
+    fn must_hold(&self, demand: Demand, fits: impl FnOnce(Demand) -> bool) -> bool {
+        demand.bytes > 0 && !(self.is_next(demand) && fits(demand))
+    }
+
+    /// Whether a request that arrives now goes before all that wait.
+    fn is_next(&self, demand: Demand) -> bool {
+        self.waiting.is_empty() || demand.priority == Priority::High
     }
 
     /// Whether something that was sent on for `partition` waits. What comes later must not overtake it, even if another node leads the
@@ -152,24 +204,28 @@ impl Congestion {
     }
 
     /// They wait.
-    fn hold(&mut self, now: Mono, sent_on: SentOn, bytes: usize) {
+    fn hold(&mut self, now: Mono, sent_on: SentOn, demand: Demand) {
         let who = Who::SentOn(sent_on);
         self.sent_on_bytes += who.held_bytes();
-        self.push(now, who, bytes);
+        self.push(now, who, demand);
     }
 
-    fn push(&mut self, now: Mono, who: Who, bytes: usize) {
-        self.waiting.push_back(Waiting { who, bytes, due: now + TIMEOUT });
+    fn push(&mut self, now: Mono, who: Who, demand: Demand) {
+        self.waiting.push_back(Waiting { who, demand, due: now + TIMEOUT });
+        self.occupied_since.get_or_insert(now);
         self.waits += 1;
     }
 
     /// The first to wait, if there is room for its batches now, or it has waited for too long.
-    fn admit(&mut self, now: Mono, has_room: impl FnOnce(usize) -> bool) -> Option<Who> {
+    fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<Who> {
+        if self.waiting.is_empty() {
+            (self.waited, self.occupied_since) = (self.waited(now), None);
+        }
         let Waiting { who, due, .. } = self
             .waiting
-            .pop_front_if(|first| first.due <= now || first.bytes == 0 || has_room(first.bytes))?;
+            .pop_front_if(|first| first.due <= now || first.demand.bytes == 0 || fits(first.demand))?;
         if let Who::Connection(connection) = who {
-            self.admitted = Some(Admitted { connection, is_overdue: due <= now });
+            self.admitted = Some(Admitted { connection, is_overdue: due <= now, is_served: false });
         }
         self.sent_on_bytes -= who.held_bytes();
         Some(who)
@@ -235,19 +291,23 @@ impl Waiting {
 }
 
 impl ShardHost {
-    /// Whether a produce request with `bytes` for partitions of this shard has to wait for room.
-    pub(crate) fn must_wait_for_room(&mut self, now: Mono, connection: ConnectionId, bytes: usize) -> bool {
-        if bytes == 0 {
+    /// Whether a produce request with this demand on the shard's own store has to wait.
+    pub(crate) fn must_wait_for_room(&mut self, now: Mono, connection: ConnectionId, demand: Demand) -> bool {
+        if demand.bytes == 0 {
             // Another node may lead its partitions since it began to wait.
             self.congestion.forget(connection);
             return false;
         }
-        self.congestion.must_wait(now, connection, bytes, |bytes| self.store.has_room_for(bytes))
+        self.congestion
+            .must_wait(now, connection, demand, |demand| demand.fits(&mut self.store, &self.hot.windows))
     }
 
     /// Looks again at the requests that there is room for now.
     pub(crate) fn resume_producers(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        while let Some(who) = self.congestion.admit(now.mono, |bytes| self.store.has_room_for(bytes)) {
+        self.hot.windows.handle_progress(now.mono, |id| Some(self.store.partition(id)?.high_watermark()));
+        while let Some(who) =
+            self.congestion.admit(now.mono, |demand| demand.fits(&mut self.store, &self.hot.windows))
+        {
             self.resume_producer(now, who, effects);
         }
     }
@@ -268,9 +328,9 @@ impl ShardHost {
         }
     }
 
-    /// `sent_on` waits until there are `bytes` of room.
-    fn hold(&mut self, now: Now, sent_on: SentOn, bytes: usize, effects: &mut Effects<Mail>) {
-        self.congestion.hold(now.mono, sent_on, bytes);
+    /// `sent_on` waits until its demand fits.
+    fn hold(&mut self, now: Now, sent_on: SentOn, demand: Demand, effects: &mut Effects<Mail>) {
+        self.congestion.hold(now.mono, sent_on, demand);
         while let Some(who) = self.congestion.take_excess() {
             self.resume_producer(now, who, effects);
         }
@@ -285,11 +345,11 @@ impl ShardHost {
         batches: Vec<ForwardedBatch>,
         effects: &mut Effects<Mail>,
     ) {
-        let bytes = batches.iter().map(|sent| self.bytes_for_store(sent.partition, &sent.batch)).sum();
-        if self.congestion.must_hold(bytes, |bytes| self.store.has_room_for(bytes))
+        let demand = Demand::of(self, batches.iter().map(|sent| (sent.partition, &sent.batch[..])));
+        if self.congestion.must_hold(demand, |demand| demand.fits(&mut self.store, &self.hot.windows))
             || batches.iter().any(|sent| self.congestion.holds(sent.partition))
         {
-            self.hold(now, SentOn::Shard { shard, request, acks, batches }, bytes, effects);
+            self.hold(now, SentOn::Shard { shard, request, acks, batches }, demand, effects);
         } else {
             self.produce_for(now, shard, request, acks, &batches, effects);
         }
@@ -305,269 +365,17 @@ impl ShardHost {
         batch: &[u8],
         effects: &mut Effects<Mail>,
     ) {
-        let bytes = self.bytes_for_store(partition, batch);
-        if self.congestion.must_hold(bytes, |bytes| self.store.has_room_for(bytes))
+        let demand = Demand::of(self, [(partition, batch)].into_iter());
+        if self.congestion.must_hold(demand, |demand| demand.fits(&mut self.store, &self.hot.windows))
             || self.congestion.holds(partition)
         {
             let batch = Bytes::copy_from_slice(batch);
-            self.hold(now, SentOn::Peer { peer, request, partition, acks, batch }, bytes, effects);
+            self.hold(now, SentOn::Peer { peer, request, partition, acks, batch }, demand, effects);
         } else {
             self.produce_for_peer(now, peer, request, partition, acks, batch);
         }
     }
-
-    /// What a batch takes of this shard's store: nothing where another node leads its partition, or where no topic takes it.
-    pub(crate) fn bytes_for_store(&self, partition: PartitionId, batch: &[u8]) -> usize {
-        if is_too_large(batch) || self.is_left_to_others(partition) { 0 } else { batch.len() }
-    }
 }
 
 #[cfg(test)]
-mod tests {
-    use ringmain_shard::effect::Effect;
-    use ringmain_shard::event::{Event, Listener, Received};
-    use ringmain_shard::host::Host;
-    use ringmain_wire::ids::{NodeId, PartitionIndex, TimestampMs, TopicId};
-    use ringmain_wire::native::frame::Api;
-    use ringmain_wire::native::messages::{ProducePart, ProduceRequest};
-    use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
-
-    use super::*;
-    use crate::data::Order;
-    use crate::host::mail::{PRODUCES_MAX, Question, ShardReport};
-    use crate::host::peers::Asking;
-    use crate::host::testing::{TestNode, config, request};
-    use crate::peer::{Introduction, Kind, LinkEvent, Links, Loss, PeerAddress, encode};
-
-    const NOW: Mono = Mono(0);
-
-    fn connection(slot: u32) -> ConnectionId {
-        ConnectionId { slot, generation: 0 }
-    }
-
-    fn peer(node: u32) -> Peer {
-        Peer { node: NodeId(node), shard: ShardId(0) }
-    }
-
-    /// A batch that another node has sent on waits.
-    fn hold(congestion: &mut Congestion, node: u32, request: u64, bytes: usize) {
-        let (partition, acks, batch) = (PartitionId::METADATA, Acks::All, Bytes::from(vec![0; bytes]));
-        let sent_on = SentOn::Peer { peer: peer(node), request, partition, acks, batch };
-        congestion.hold(NOW, sent_on, bytes);
-    }
-
-    /// The connection that may go on, or the request of another node.
-    fn admit(congestion: &mut Congestion, now: Mono, has_room: impl FnOnce(usize) -> bool) -> Option<u32> {
-        congestion.admit(now, has_room).map(number)
-    }
-
-    fn number(who: Who) -> u32 {
-        match who {
-            Who::Connection(connection) => connection.slot,
-            Who::SentOn(SentOn::Peer { request, .. }) => request as u32,
-            Who::SentOn(sent_on) => panic!("{sent_on:?}"),
-        }
-    }
-
-    #[test]
-    fn those_who_wait_are_served_in_the_order_of_their_coming() {
-        let mut congestion = Congestion::default();
-        assert!(!congestion.must_wait(NOW, connection(0), 10, |_| true));
-        for slot in 0..3 {
-            assert!(congestion.must_wait(NOW, connection(slot), 10, |_| slot > 0));
-            assert!(congestion.must_wait(NOW, connection(slot), 10, |_| true), "asked again, it still waits");
-        }
-        assert_eq!(admit(&mut congestion, NOW, |_| false), None);
-        for slot in 0..3 {
-            assert_eq!(admit(&mut congestion, NOW, |bytes| bytes == 10), Some(slot));
-            assert!(!congestion.must_wait(NOW, connection(slot), 10, |_| false));
-            assert!(
-                congestion.must_wait(NOW, connection(slot), 20, |_| true),
-                "its next request, behind the others"
-            );
-        }
-        assert_eq!(congestion.waits(), 6);
-    }
-
-    #[test]
-    fn nobody_waits_for_ever() {
-        let mut congestion = Congestion::default();
-        assert!(congestion.must_wait(NOW, connection(0), 10, |_| false));
-        assert_eq!(congestion.deadline(), Some(NOW + TIMEOUT));
-        assert_eq!(admit(&mut congestion, Mono(1), |_| false), None);
-        assert_eq!(admit(&mut congestion, NOW + TIMEOUT, |_| false), Some(0));
-        for _ in 0..2 {
-            assert!(
-                !congestion.must_wait(NOW + TIMEOUT, connection(0), 10, |_| false),
-                "the store refuses it"
-            );
-        }
-        assert_eq!(congestion.deadline(), None);
-    }
-
-    #[test]
-    fn who_has_gone_holds_nobody_up() {
-        let mut congestion = Congestion::default();
-        for slot in 0..2 {
-            assert!(congestion.must_wait(NOW, connection(slot), 10 - slot as usize, |_| false));
-        }
-        congestion.forget(connection(0));
-        assert_eq!(admit(&mut congestion, NOW, |bytes| bytes == 9), Some(1));
-    }
-
-    #[test]
-    fn who_needs_no_room_any_more_waits_anew_with_what_it_sends_next() {
-        let mut host = ShardHost::new(config(ShardId(0), 1));
-        let later = NOW + Duration::from_secs(4);
-        assert!(host.congestion.must_wait(NOW, connection(0), 10, |_| false));
-        assert!(!host.must_wait_for_room(later, connection(0), 0), "another node leads its partition by now");
-        assert!(host.congestion.must_wait(later, connection(0), 20, |_| false));
-        assert_eq!(host.congestion.deadline(), Some(later + TIMEOUT));
-        assert_eq!(admit(&mut host.congestion, later, |bytes| bytes == 20), Some(0));
-        assert!(!host.must_wait_for_room(later, connection(0), 0));
-        assert!(
-            host.congestion.must_wait(later, connection(0), 30, |_| false),
-            "its turn was that of another one"
-        );
-    }
-
-    #[test]
-    fn what_other_nodes_have_sent_on_waits_among_the_others() {
-        let mut congestion = Congestion::default();
-        assert!(!congestion.must_hold(10, |_| true));
-        assert!(congestion.must_hold(10, |_| false));
-        hold(&mut congestion, 1, 7, 10);
-        assert!(congestion.must_wait(NOW, connection(0), 10, |_| true), "it has come later");
-        assert!(congestion.must_hold(10, |_| true), "so have these");
-        hold(&mut congestion, 2, 8, 20);
-        hold(&mut congestion, 1, 9, SENT_ON_BYTES_MAX - 30);
-        congestion.forget_peer(peer(2));
-        assert!(congestion.must_hold(20, |_| false));
-        assert_eq!(admit(&mut congestion, NOW, |bytes| bytes == 10), Some(7));
-        assert_eq!(admit(&mut congestion, NOW, |_| true), Some(0));
-        assert_eq!(admit(&mut congestion, NOW, |_| false), None);
-        assert_eq!(admit(&mut congestion, NOW + TIMEOUT, |_| false), Some(9));
-        assert_eq!(congestion.sent_on_bytes, 0);
-    }
-
-    #[test]
-    fn what_a_node_has_sent_on_waits_until_its_own_connection_ends() {
-        let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
-        let address = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 1 };
-        let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), vec![address]));
-        let (now, mut effects) = (Now { mono: Mono(1_000_000_000), wall: TimestampMs(0) }, Vec::new());
-        let theirs = connection(0);
-        let accepted =
-            Event::Accepted { connection: theirs, listener: Listener::Peer, ends: None, encryption: None };
-        host.handle(now, accepted, &mut effects);
-        let (version_min, version_max) = (VERSION_MIN, VERSION);
-        let hello = Hello { version_min, version_max, node: NodeId(1), shard: ShardId(0), from: of(2) };
-        let hello = encode(Kind::Hello, &hello, []).concat();
-        host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&hello) }, &mut effects);
-        hold(&mut host.congestion, 2, 7, 10);
-
-        // It is silent for a while, and this node's connection to it is lost. It still waits for answers.
-        host.give_up_peer(now.mono, peer(2), &mut effects);
-        let lost = LinkEvent::Lost { peer: peer(2), loss: Loss::Closed };
-        host.handle_link_event(now.mono, lost, &mut effects);
-        host.poll_links(now.mono, &mut effects);
-        assert_eq!(host.congestion.sent_on_bytes, 10);
-        host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&[]) }, &mut effects);
-        assert_eq!(host.congestion.sent_on_bytes, 0);
-    }
-
-    #[test]
-    fn where_too_much_was_sent_on_the_store_is_asked_first_about_what_came_first() {
-        let mut congestion = Congestion::default();
-        assert!(congestion.must_wait(NOW, connection(0), 10, |_| false));
-        for request in 1..=3 {
-            assert!(congestion.must_hold(SENT_ON_BYTES_MAX / 2, |_| true), "{request} overtakes nobody");
-            hold(&mut congestion, 1, request, SENT_ON_BYTES_MAX / 2);
-        }
-        assert_eq!(congestion.take_excess().map(number), Some(1));
-        assert!(congestion.take_excess().is_none());
-    }
-
-    #[test]
-    fn what_needs_no_room_overtakes_nothing_for_its_partition() {
-        let mut host = ShardHost::new(config(ShardId(0), 2));
-        hold(&mut host.congestion, 2, 7, 10);
-        let now = Now { mono: NOW, wall: TimestampMs(0) };
-        let other = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
-        for (partition, waiting) in [(other, 1), (PartitionId::METADATA, 3)] {
-            // An empty batch takes as little of the store as one whose partition another node leads.
-            let batches = vec![ForwardedBatch {
-                place: 0,
-                partition,
-                order: Order::ByClient,
-                sender: None,
-                batch: Bytes::new(),
-                arrived: NOW,
-            }];
-            host.handle_sent_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
-            host.handle_sent_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
-            assert_eq!(host.congestion.waiting.len(), waiting);
-        }
-        assert!(host.congestion.admit(NOW, |_| true).is_some());
-        assert!(host.congestion.admit(NOW, |_| false).is_some(), "they need no room and follow at once");
-    }
-
-    #[test]
-    fn who_waits_here_and_for_another_shard_does_so_once() {
-        let mut node = TestNode::new(2, |host| host);
-        let client = node.greet(0);
-        // Of two partitions in a row each shard has one.
-        let part =
-            |index| ProducePart { topic: TopicId([1; 16]), partition: PartitionIndex(index), length: 1 };
-        let parts = vec![part(0), part(1)];
-        let produce = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &[0; 2]);
-        let (now, mut effects) = (node.now, Vec::new());
-        let host = node.shard_mut(0);
-        let is_busy =
-            |host: &mut ShardHost| host.congestion.must_wait(now.mono, connection(99), 10, |_| false);
-
-        assert!(is_busy(host));
-        let received = Event::Received { connection: client, data: Received::Lent(&produce) };
-        host.handle(now, received, &mut effects);
-        assert_eq!(host.congestion.waiting.len(), 2, "it waits here");
-        (0..PRODUCES_MAX).for_each(|_| host.peers.handle_asked(ShardId(1), Asking::Produce));
-        host.resume_producers(now, &mut effects);
-        assert!(host.congestion.waiting.is_empty(), "it waits for the other shard");
-        assert!(is_busy(host));
-        host.peers.handle_over(ShardId(1), Asking::Produce);
-        host.resume_connections(now, &mut effects);
-        let is_sent_on =
-            |effect: &Effect<Mail>| matches!(effect, Effect::Mail { mail: Mail::Produce { .. }, .. });
-        assert!(effects.iter().any(is_sent_on), "{effects:?}");
-    }
-
-    #[test]
-    fn all_that_waits_is_told_and_keeps_to_its_bound() {
-        let mut host = ShardHost::new(config(ShardId(0), 2));
-        let now = Now { mono: NOW, wall: TimestampMs(0) };
-        let half = Bytes::from(vec![0; SENT_ON_BYTES_MAX / 2]);
-        let mut effects = Vec::new();
-        for (request, answers) in [(1, 0), (2, 1), (3, 2)] {
-            let batch = |place| ForwardedBatch {
-                place,
-                partition: PartitionId::METADATA,
-                order: Order::ByClient,
-                sender: None,
-                batch: half.clone(),
-                arrived: NOW,
-            };
-            let batches = vec![batch(0), batch(1)];
-            // Another node leads one of the partitions: the store needs no room for that.
-            host.hold(
-                now,
-                SentOn::Shard { shard: ShardId(1), request, acks: Acks::All, batches },
-                half.len(),
-                &mut effects,
-            );
-            assert_eq!(effects.len(), answers, "what came first is answered");
-            let ShardReport::Stats(stats) = host.report(Question::Stats) else { panic!("asked for them") };
-            let told = stats.memory.into_iter().find(|held| held.owner == "waiting_batches").unwrap();
-            assert_eq!((told.bytes, told.bytes_max), (2 * half.len() as u64, Some(SENT_ON_BYTES_MAX as u64)));
-        }
-    }
-}
+mod tests;

@@ -167,6 +167,11 @@ impl Connection {
         self.answers.is_empty() && self.sending.is_none()
     }
 
+    /// How many of its requests have responses that are not being sent yet.
+    pub(crate) fn outstanding(&self) -> usize {
+        self.answers.len()
+    }
+
     /// Whether it may take another request.
     pub fn has_credit(&self) -> bool {
         self.phase != Phase::Closing

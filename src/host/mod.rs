@@ -312,7 +312,7 @@ impl ShardHost {
                 self.hot.handle_paces(now.mono, from, &paces);
                 self.stages.handle_mail(now.mono, sent);
                 self.peers.handle_over(from, Asking::Produce);
-                self.handle_produced_there(now.mono, request, parts);
+                self.handle_produced_there(now.mono, from, request, parts);
             }
             Mail::Fetches { letter } => self.handle_fetch_post(now.mono, from, letter, effects),
             Mail::ListOffsets { request, parts } => {

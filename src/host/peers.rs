@@ -15,6 +15,8 @@ use crate::metadata::post::MetadataPost;
 pub(crate) enum Asking {
     /// To take batches: they may wait until the other shard's store has room. There is room for [`PRODUCES_MAX`].
     Produce,
+    /// The large and the pipelined ones among those. They take [slots](bulk_slots) here too, so that they never fill that lane.
+    BulkProduce,
     /// Anything else that is answered as soon as the log allows. There is room for [`REQUESTS_MAX`].
     Request,
     /// Over when its answer's memory has gone back. It may wait long, and goes in letters: there is always room.
@@ -22,7 +24,17 @@ pub(crate) enum Asking {
 }
 
 /// How many there is room for, in the order of [`Asking`].
-const OPEN_MAX: [usize; 3] = [PRODUCES_MAX, REQUESTS_MAX, usize::MAX];
+const OPEN_MAX: [usize; 4] = [PRODUCES_MAX, PRODUCES_MAX / 8 * 7, REQUESTS_MAX, usize::MAX];
+/// The bytes of one slot of [`Asking::BulkProduce`]: a shard forwards about 7 MiB to another one at a time.
+const SLOT_BYTES: usize = 32 << 10;
+/// A connection that has this many responses outstanding is pipelining.
+const PIPELINED_MIN: usize = 16;
+
+/// The slots of [`Asking::BulkProduce`] that a request takes which forwards `bytes` to a shard, from a connection with `outstanding`
+/// responses. A small request of a connection that is not pipelining takes none.
+pub(crate) const fn bulk_slots(bytes: usize, outstanding: usize) -> usize {
+    if bytes < SLOT_BYTES / 2 && outstanding < PIPELINED_MIN { 0 } else { bytes.div_ceil(SLOT_BYTES) }
+}
 
 /// The other shards of this node, and this one at its own place.
 #[derive(Debug)]
@@ -83,6 +95,16 @@ impl Peers {
     /// Something asked is over.
     pub(crate) fn handle_over(&mut self, shard: ShardId, asking: Asking) {
         self.lane_mut(shard, asking).open -= 1;
+    }
+
+    /// A request to `shard` takes slots of [`Asking::BulkProduce`]. It may take more than are left.
+    pub(crate) fn take_bulk_slots(&mut self, shard: ShardId, slots: usize) {
+        self.lane_mut(shard, Asking::BulkProduce).open += slots;
+    }
+
+    /// A request that took these slots is answered.
+    pub(crate) fn release_bulk_slots(&mut self, shard: ShardId, slots: usize) {
+        self.lane_mut(shard, Asking::BulkProduce).open -= slots;
     }
 
     /// `connection` waits for room; [`admit`](Self::admit) tells when there is some.

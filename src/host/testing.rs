@@ -230,7 +230,7 @@ impl TestNode {
     fn carry(&mut self, shard: usize, effects: Vec<Effect<Mail>>) {
         for effect in effects {
             let (to, event) = match effect {
-                Effect::Receive { .. } | Effect::StopAccepting => continue,
+                Effect::Receive { .. } | Effect::StopAccepting | Effect::Inspect { .. } => continue,
                 Effect::Send { connection, segments } => {
                     self.sent.entry(connection).or_default().extend(segments.concat());
                     (shard, Event::Sent { connection, segments })

@@ -10,10 +10,11 @@ use ringmain_wire::native::hot::{BusyPartition, Heat, ShardHeat};
 use ringmain_wire::native::messages::Counter;
 use ringmain_wire::peer::PACE_VERSION;
 
+use super::bulk::BulkWindows;
 use super::loads::{Batch, Load};
 use super::pacing::{Pace, Pacing};
 use super::peers::{Peers, told};
-use super::watch::{Backlog, Watch};
+use super::watch::{Backlog, LOOKED_EVERY, Watch};
 use super::{thousandths, whole};
 use crate::host::ShardHost;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
@@ -27,12 +28,13 @@ const LOGGED_EVERY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Hot {
     watch: Watch,
+    pub(crate) windows: BulkWindows,
     pacing: Pacing,
     peers: Peers,
     /// As of the last look.
     pace: Option<Pace>,
-    /// How many requests had waited for room by then.
-    waits_for_room: u64,
+    /// How many requests had waited for room by then, and for how long any had.
+    waits_for_room: (u64, Duration),
     logged: Option<Mono>,
     pushed_back: u64,
     waited: Duration,
@@ -43,10 +45,11 @@ impl Hot {
     pub(crate) fn new(shards: u16) -> Self {
         Self {
             watch: Watch::new(shards),
+            windows: BulkWindows::default(),
             pacing: Pacing::default(),
             peers: Peers::default(),
             pace: None,
-            waits_for_room: 0,
+            waits_for_room: (0, Duration::ZERO),
             logged: None,
             pushed_back: 0,
             waited: Duration::ZERO,
@@ -75,10 +78,10 @@ impl Hot {
 }
 
 impl ShardHost {
-    /// Where other partitions share its shard, a hot one gets at least so many percent of what it got done unhindered. With 100 its
-    /// producers never wait.
+    /// Throttles a hot partition that shares its shard, to no less than `percent` of its unhindered rate, instead of bounding its queue.
+    /// With 100 its producers never wait for the sake of other partitions.
     pub fn set_hot_share(&mut self, percent: u8) {
-        self.hot.watch.hot_share = percent.clamp(1, 100);
+        self.hot.watch.hot_share = Some(percent.clamp(1, 100));
     }
 
     /// The store has taken the batch whose records were judged last.
@@ -87,6 +90,11 @@ impl ShardHost {
             unwritten: self.store.unwritten_bytes().saturating_sub(bytes as u64),
             uncommitted: self.store.uncommitted_bytes(partition).saturating_sub(bytes as u64),
         };
+        if self.hot.windows.is_active()
+            && let Some(appended) = self.store.partition(partition)
+        {
+            self.hot.windows.handle_append(now, partition, appended.end(), bytes);
+        }
         let batch = Batch { records, bytes, is_sent_on: false };
         self.hot.watch.handle_batch(now, partition, batch, self.record_judge.sample(), ahead);
     }
@@ -149,8 +157,20 @@ impl ShardHost {
         if !hot.watch.is_due(now) {
             return;
         }
-        if core::mem::replace(&mut hot.waits_for_room, self.congestion.waits()) < self.congestion.waits() {
+        let (waits, waited) = (self.congestion.waits(), self.congestion.waited(now));
+        let (waits_before, waited_before) = core::mem::replace(&mut hot.waits_for_room, (waits, waited));
+        // Any burst fills a window; only one that is full for most of the time shows an overload.
+        let is_brief = hot.windows.is_active() && waited - waited_before < LOOKED_EVERY / 2;
+        if waits > waits_before && !is_brief {
             hot.watch.handle_no_room();
+        }
+        if hot.watch.hot_share.is_none() {
+            hot.windows.update(
+                now,
+                &hot.watch.loads.0,
+                hot.watch.led_work(now),
+                self.store.counters().batches,
+            );
         }
         hot.peers.forget_old(now);
         let elsewhere = hot.peers.sending_nodes().filter_map(|node| self.links.as_ref()?.shards(node));

@@ -1,11 +1,12 @@
 //! Hot partitions: which partitions take most of a shard's writing, for which keys, and how their producers are made to wait so that
 //! others need not. Logic without IO.
 //!
-//! The shard that leads a partition, and one that sends its batches on to the leader, counts them (`loads`), samples their keys (`keys`),
-//! and judges four times a second (`watch`). Where a hot partition has neighbours, it sets a pace (`control`), which every shard keeps for
-//! the connections that it has (`pacing`), on other nodes too (`peers`). `host` is where all that meets requests, mail and frames. While
-//! nobody is pushed back, none of it allocates for a batch.
+//! The shard that leads a partition, and one that forwards its batches to the leader, counts them (`loads`), samples their keys (`keys`),
+//! and evaluates that four times a second (`watch`). By default it protects other partitions by bounding the queue of each bulk partition
+//! (`bulk`). With `--hot-share` it sets a rate instead (`control`), which every shard enforces on its own connections (`pacing`), on other
+//! nodes too (`peers`). `host` connects all that to requests, mail and frames.
 
+mod bulk;
 mod control;
 mod host;
 pub(crate) mod keys;
@@ -17,9 +18,9 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use bulk::{BulkWindows, Priority};
 pub(crate) use host::Hot;
 pub(crate) use pacing::Pace;
-pub(crate) use watch::HOT_SHARE_DEFAULT;
 
 /// A batch takes its shard about as long as so many bytes more would.
 const BATCH_WORK: u64 = 4096;

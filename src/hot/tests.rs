@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use ringmain_shard::event::ConnectionId;
+use ringmain_shard::effect::Effect;
+use ringmain_shard::event::{ConnectionId, Event, Received};
 use ringmain_shard::host::Host;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, Codec};
@@ -50,8 +51,10 @@ struct Shard {
 
 impl Shard {
     fn new() -> Self {
+        let mut watch = Watch::new(4);
+        watch.hot_share = Some(5);
         Self {
-            watch: Watch::new(4),
+            watch,
             now: Mono(0),
             senders: 1.0,
             other_work: 0,
@@ -164,7 +167,7 @@ fn nobody_is_pushed_back_where_the_load_is_even_or_the_shard_keeps_up_or_it_is_s
         assert_eq!((shard.hot(), shard.watch.pace()), (vec![], None), "{offered:?}");
     }
     let mut shard = Shard::new();
-    shard.watch.hot_share = 100;
+    shard.watch.hot_share = Some(100);
     assert_eq!((shard.run(40, &[1_000, 1]), shard.hot()), (CAPACITY, vec![0]));
 }
 
@@ -182,7 +185,7 @@ fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
 fn beside_a_queue_that_stays_it_gets_what_was_set() {
     for (percent, batches) in [(5, 14), (50, 140)] {
         let mut shard = Shard { ahead: [Backlog { unwritten: 1 << 20, uncommitted: 0 }; 2], ..Shard::new() };
-        shard.watch.hot_share = percent;
+        shard.watch.hot_share = Some(percent);
         let done = shard.run(40, &[280, 2]);
         assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
     }
@@ -193,7 +196,7 @@ fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more(
     for (percent, spares_disk) in [(5, true), (60, false)] {
         // Theirs is less than a hundredth of the work.
         let mut shard = Shard { bytes: [BATCH_BYTES, 100], ..Shard::new() };
-        (shard.watch.hot_share, shard.ahead[1].unwritten) = (percent, 512 << 10);
+        (shard.watch.hot_share, shard.ahead[1].unwritten) = (Some(percent), 512 << 10);
         let (done, batches) = (shard.run(60, &[1_000, 1]), CAPACITY / 100 * u32::from(percent));
         assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
         assert_eq!(shard.watch.spares_disk(), spares_disk);
@@ -331,8 +334,15 @@ fn what_is_sent_on_is_no_reason_no_excuse_and_no_neighbour_for_a_disk_that_is_be
     assert!((0..20).all(|_| shard.run(1, &offered) <= CAPACITY / 30));
 }
 
-/// A node of two shards with permissions, on which everybody may write.
+/// [`default_node`] with `--hot-share 5`.
 fn node() -> TestNode {
+    let mut node = default_node();
+    (0..2).for_each(|shard| node.shard_mut(shard).set_hot_share(5));
+    node
+}
+
+/// A node of two shards with permissions, on which everybody may write.
+fn default_node() -> TestNode {
     let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
         let (name, configs) = (name.to_owned(), Vec::new());
@@ -466,4 +476,53 @@ fn a_shard_that_has_slept_since_tells_of_no_heat() {
     node.send(buyer, &order);
     node.pass(Duration::from_secs(30));
     assert_eq!(told(&mut node), []);
+}
+
+/// Loads the first shard in bulk, with or without a neighbour. Then a connection of `shard` sends 200 large batches, and another one a
+/// small one, while the disk writes nothing. Returns how many requests were forwarded and how many batches appended by then.
+fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) {
+    let (loader, other) = (greet(&mut node, shard), greet(&mut node, shard));
+    let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, 10));
+    for _ in 0..3 {
+        node.pass(LOOKED_EVERY);
+        node.send(loader, &order.repeat(80));
+        assert_eq!(acknowledged(&mut node, loader), 80);
+        if has_neighbour {
+            node.send(other, &trickle);
+            assert_eq!(acknowledged(&mut node, other), 1);
+        }
+    }
+    let (now, before, mut effects) = (node.now, node.shard(0).store.counters().batches, Vec::new());
+    for (connection, bytes) in [(loader, &order.repeat(200)), (other, &trickle)] {
+        node.shard_mut(shard).handle(
+            now,
+            Event::Received { connection, data: Received::Lent(bytes) },
+            &mut effects,
+        );
+    }
+    let forwarded = effects.len();
+    for effect in effects {
+        let Effect::Mail { mail, .. } = effect else { panic!("{effect:?}") };
+        node.shard_mut(0).handle(now, Event::Mail { from: ShardId(1), mail }, &mut Vec::new());
+    }
+    let appended = node.shard(0).store.counters().batches - before;
+    node.send_at_once([]);
+    assert_eq!(
+        [loader, other].map(|connection| acknowledged(&mut node, connection)),
+        [200, 1],
+        "without any time passing"
+    );
+    (forwarded, appended)
+}
+
+#[test]
+fn by_default_a_bulk_load_has_a_bounded_queue_and_a_small_write_overtakes_the_rest() {
+    assert_eq!(burst(default_node(), 0, true), (0, 16 + 1));
+    assert_eq!(burst(default_node(), 1, true), (112 + 1, 16 + 1));
+}
+
+#[test]
+fn a_bulk_load_has_no_window_while_it_is_alone_or_with_a_hot_share() {
+    assert_eq!(burst(default_node(), 0, false), (0, 200 + 1));
+    assert_eq!(burst(node(), 0, true), (0, 200 + 1));
 }

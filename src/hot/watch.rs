@@ -35,9 +35,6 @@ const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256
 const BEHIND_AT_EASE: f64 = 0.01;
 const BEHIND_OF_USUAL: f64 = 1.5;
 
-/// Percent of what they got done unhindered that hot partitions get at least, unless something else is set.
-pub(crate) const HOT_SHARE_DEFAULT: u8 = 5;
-
 /// Less work a second is never why a shard does not keep up: 16 MiB, or 4,000 small batches.
 const WORK_MIN: f64 = (16 << 20) as f64;
 /// One or two partitions are the reason if they make such a part of the work together, and more than a third each.
@@ -101,6 +98,8 @@ struct Span {
     batches_behind: u64,
     /// Producers had to wait for room in memory or log.
     lacked_room: bool,
+    /// The sum of what the batches led here found ahead of them.
+    ahead: Backlog,
 }
 
 impl Span {
@@ -114,8 +113,8 @@ impl Span {
 #[derive(Clone, Debug)]
 pub(super) struct Watch {
     pub(super) loads: Loads,
-    /// See [`HOT_SHARE_DEFAULT`]; with 100 nobody is pushed back.
-    pub(super) hot_share: u8,
+    /// The percentage of their unhindered rate to which hot partitions may be throttled. With none or 100 they are not.
+    pub(super) hot_share: Option<u8>,
     /// How busy the loop was of late while there was no suspicion.
     usual_busy: f64,
     /// What [`Self::others_behind`] was then.
@@ -135,7 +134,7 @@ impl Watch {
         let (loads, span) = (Loads::default(), Span::default());
         Self {
             loads,
-            hot_share: HOT_SHARE_DEFAULT,
+            hot_share: None,
             usual_busy: 0.0,
             usual_behind: 0.0,
             senders_max: u32::from(shards),
@@ -173,6 +172,8 @@ impl Watch {
         // Whether a leader elsewhere keeps up is for it to say: much may be on its way merely because that is long.
         if !batch.is_sent_on {
             span.led += work;
+            span.ahead.unwritten += ahead.unwritten;
+            span.ahead.uncommitted += ahead.uncommitted;
             span.behind_disk += if disk { work } else { 0 };
             span.behind_copies += if copies { work } else { 0 };
         }
@@ -181,6 +182,11 @@ impl Watch {
         span.batches += 1;
         span.batches_behind += u64::from(is_behind);
         self.loads.add(now, partition, batch, sample, is_behind);
+    }
+
+    /// The work of the partitions led here since the last look, and the seconds since then.
+    pub(super) fn led_work(&self, now: Mono) -> (f64, f64) {
+        (self.span.led as f64, now.since(self.looked).as_secs_f64())
     }
 
     pub(super) fn is_due(&self, now: Mono) -> bool {
@@ -193,11 +199,13 @@ impl Watch {
         let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
         let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
         let lacks_time = busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9);
+        let waited_for =
+            if span.ahead.uncommitted > 2 * span.ahead.unwritten { Limit::Copies } else { Limit::Disk };
         let limits = [
             (Limit::Disk, span.behind_disk * 2 > span.led),
             (Limit::Copies, span.behind_copies * 2 > span.led),
             (Limit::Processor, lacks_time),
-            (Limit::Disk, span.lacked_room),
+            (waited_for, span.lacked_room),
         ];
         let is_heavy = |load: &Load, limit: Limit| {
             limit.concerns(load) && load.fresh.work() > (span.work_at(limit) / 3.0).max(WORK_MIN * seconds)
@@ -267,12 +275,13 @@ impl Watch {
         let suffers = |load: &Load| self.limits().any(|limit| limit.concerns(load));
         let has_bystanders =
             self.loads.0.iter().any(|load| load.is_bystander && load.suspicion == 0 && suffers(load));
+        let hot_share = self.hot_share.unwrap_or(100);
         self.control = match self.control {
-            _ if self.hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
+            _ if hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
             None => is_overloaded.then(|| {
                 let usual = self.hot().map(Load::usual).sum();
-                Control::new(self.capacity, usual, f64::from(self.hot_share) / 100.0)
+                Control::new(self.capacity, usual, f64::from(hot_share) / 100.0)
             }),
         };
     }

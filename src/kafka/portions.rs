@@ -268,19 +268,25 @@ mod tests {
 
     #[test]
     fn several_large_requests_at_once_wait_for_each_other_and_all_get_in() {
-        let mut client = Client::new(2);
-        client.create("orders", 18);
-        let legal = legal_batch();
-        let sent = request(-1, &[&legal[..]; 18]);
-        let connections = [0; 3].map(|shard| client.node.connect(shard, Listener::Kafka));
-        client.node.send_at_once(connections.map(|connection| (connection, sent.clone())));
-        client.node.pass(A_WHILE);
-        assert!(client.node.shard(0).produces_held_back() > 0, "there is no room for all at once");
-        let answers = connections.map(|connection| produced(&mut client, connection));
-        for partition in 0..18 {
-            let mut places = answers.each_ref().map(|answer| answer[partition]);
-            places.sort_by_key(|&(_, base_offset)| base_offset);
-            assert_eq!(places, [0, 1, 2].map(|base_offset| (KafkaError::None, base_offset)));
+        for shards in [1, 2] {
+            let mut client = Client::new(shards);
+            client.create("orders", 18);
+            let legal = legal_batch();
+            let sent = request(-1, &[&legal[..]; 18]);
+            let connections = [0; 3].map(|shard| client.node.connect(shard, Listener::Kafka));
+            client.node.send_at_once(connections.map(|connection| (connection, sent.clone())));
+            client.node.pass(A_WHILE);
+            // With two shards they wait for the lane between them instead.
+            assert!(
+                shards > 1 || client.node.shard(0).produces_held_back() > 0,
+                "there is no room for all at once"
+            );
+            let answers = connections.map(|connection| produced(&mut client, connection));
+            for partition in 0..18 {
+                let mut places = answers.each_ref().map(|answer| answer[partition]);
+                places.sort_by_key(|&(_, base_offset)| base_offset);
+                assert_eq!(places, [0, 1, 2].map(|base_offset| (KafkaError::None, base_offset)));
+            }
         }
     }
 

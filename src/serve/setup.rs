@@ -37,7 +37,7 @@ pub struct Setup {
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
-    pub(super) hot_share: u8,
+    pub(super) hot_share: Option<u8>,
     pub(super) connection_limits: ConnectionLimits,
     /// Its number is the one that its data directory has, or that a cluster gives it.
     pub(super) takes_any_id: bool,
@@ -104,7 +104,7 @@ impl Setup {
             user_rules: None,
             kafka_tls: None,
             rack: None,
-            hot_share: crate::hot::HOT_SHARE_DEFAULT,
+            hot_share: None,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             takes_any_id: false,
             traces: None,
@@ -263,10 +263,11 @@ impl Setup {
         Self { login_lifetime, ..self }
     }
 
-    /// The same; a hot partition that is pushed back gets at least so many percent of what it took unhindered: 1 to 100, 5 by default.
+    /// Throttles a hot partition that shares its shard, to no less than this percentage of its unhindered rate: 1 to 100. By default only
+    /// its queue is bounded.
     #[must_use]
     pub fn with_hot_share(self, hot_share: u8) -> Self {
-        Self { hot_share, ..self }
+        Self { hot_share: Some(hot_share), ..self }
     }
 
     /// The same; who shows a certificate is the user that these rules make of its name. Clients show one where [`TlsSettings`] have

@@ -54,7 +54,7 @@ pub(super) struct Shard {
     pub(super) certificate: Option<Standing>,
     /// Room is kept there.
     pub(super) keeps_room: bool,
-    pub(super) hot_share: u8,
+    pub(super) hot_share: Option<u8>,
     /// The same, from the root of the filesystem.
     pub(super) data_path: PathBuf,
     pub(super) driver: Choice,
@@ -232,7 +232,9 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_seats(seats, connections_max);
         host.set_driver(driver.runs_on());
         host.set_encryption(told);
-        host.set_hot_share(hot_share);
+        if let Some(percent) = hot_share {
+            host.set_hot_share(percent);
+        }
         host.set_traces(traces);
         if keeps_room {
             host.set_room_kept();

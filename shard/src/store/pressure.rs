@@ -61,6 +61,11 @@ impl Store {
         }
     }
 
+    /// Whether memory and log have room for `bytes`, even if flushing to segments is behind.
+    pub fn fits_now(&self, bytes: usize) -> bool {
+        self.pressure(false, bytes).is_none()
+    }
+
     /// Lets settling make room for a batch that found none.
     pub(super) fn hurry_for(&mut self, is_metadata: bool, bytes: usize) {
         let gathered = self.commit.gathered_bytes() + bytes;

@@ -392,9 +392,9 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         name: "storage.hot_share",
         flag: "--hot-share",
         unit: "percent",
-        default: "5",
-        what: "how much of what it took unhindered a hot partition gets at least beside others; 100 on every node never pushes back",
-        check: |text| crate::cli::number::within(1..=100_u8)(text).map(drop),
+        default: "auto",
+        what: "throttle a hot partition that shares its shard down to this part of its rate; auto only bounds its queue, 100 does neither",
+        check: |text| parse_auto(text, crate::cli::number::within(1..=100_u8)).map(drop),
     },
     Key {
         name: "storage.scrub_rate",

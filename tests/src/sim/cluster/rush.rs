@@ -33,8 +33,8 @@ struct Rush {
 }
 
 impl Rush {
-    /// In a cluster in which only the node `strict` pushes back for its own sake.
-    fn begin(seed: u64, strict: usize) -> Self {
+    /// In a cluster in which only the node `strict` throttles for its own sake. Without one, all have the default settings.
+    fn begin(seed: u64, strict: Option<usize>) -> Self {
         let mut world = World::new(seed, None);
         let plan = &mut world.plan;
         plan.calm(&SCENARIOS[0]);
@@ -44,7 +44,8 @@ impl Rush {
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
         (plan.log_bytes_max, plan.settle) = (256 << 20, SettleConfig::within(MEMORY_BYTES, 256 << 20));
         (plan.value_bytes_max, plan.wish_gap_max) = (8, 10 * MILLISECOND);
-        (plan.topics_pass, plan.encrypts, plan.tolerant) = (false, false, !(1 << strict));
+        (plan.topics_pass, plan.encrypts, plan.tolerant) =
+            (false, false, strict.map_or(0, |node| !(1 << node)));
         plan.file_bytes = 32 << 20;
         world.clients.truncate(CLIENTS);
         world.begin();
@@ -122,7 +123,7 @@ impl Rush {
 
 #[test]
 fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_nothing_is_lost() {
-    let mut rush = Rush::begin(0, LEADER);
+    let mut rush = Rush::begin(0, Some(LEADER));
     let unhindered = rush.push_back();
     rush.world.strike(Fault::Kill, LEADER, LEADER, ACTIVE);
     rush.buy(6 * SECOND);
@@ -133,9 +134,28 @@ fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_noth
 
 #[test]
 fn a_node_that_sends_a_rush_on_slows_it_down_and_nothing_is_lost_when_it_is_killed_meanwhile() {
-    let mut rush = Rush::begin(1, FORWARDER);
+    let mut rush = Rush::begin(1, Some(FORWARDER));
     rush.push_back();
     rush.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);
     rush.buy(SECOND / 2);
     rush.judge();
+}
+
+#[test]
+fn by_default_a_bulk_load_keeps_its_rate_and_nothing_is_lost_when_its_leader_is_killed() {
+    let rates = [Some(LEADER), None].map(|strict| {
+        let mut rush = Rush::begin(2, strict);
+        rush.buy(SECOND / 4);
+        // Throttling begins after a second, windows after a quarter of one.
+        if strict.is_some() {
+            return rush.buy(SECOND / 2);
+        }
+        rush.buy(2 * SECOND);
+        let rate = rush.buy(SECOND);
+        rush.world.strike(Fault::Kill, LEADER, LEADER, SECOND / 2);
+        rush.buy(SECOND / 2);
+        rush.judge();
+        rate
+    });
+    assert!(10 * rates[1] >= 7 * rates[0], "{rates:?}");
 }

@@ -80,8 +80,8 @@ pub(super) fn make(
             damaged: damaged.clone(),
             former_logs: former_logs.take(),
         });
-        if plan.tolerant >> (node.get() - 1) & 1 == 1 {
-            host.set_hot_share(100);
+        if plan.tolerant != 0 {
+            host.set_hot_share(if plan.tolerant >> (node.get() - 1) & 1 == 1 { 100 } else { 5 });
         }
         let this = Introduction {
             cluster,

@@ -1,0 +1,255 @@
+use ringmain_shard::effect::Effect;
+use ringmain_shard::event::{Event, Listener, Received};
+use ringmain_shard::host::Host;
+use ringmain_wire::ids::{NodeId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::frame::Api;
+use ringmain_wire::native::messages::{ProducePart, ProduceRequest};
+use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
+
+use super::*;
+use crate::data::Order;
+use crate::host::mail::{PRODUCES_MAX, Question, ShardReport};
+use crate::host::peers::Asking;
+use crate::host::testing::{TestNode, config, request};
+use crate::peer::{Introduction, Kind, LinkEvent, Links, Loss, PeerAddress, encode};
+
+const NOW: Mono = Mono(0);
+
+fn connection(slot: u32) -> ConnectionId {
+    ConnectionId { slot, generation: 0 }
+}
+
+fn demand(bytes: usize) -> Demand {
+    Demand { bytes, priority: Priority::Normal }
+}
+
+fn peer(node: u32) -> Peer {
+    Peer { node: NodeId(node), shard: ShardId(0) }
+}
+
+/// A batch that another node has sent on waits.
+fn hold(congestion: &mut Congestion, node: u32, request: u64, bytes: usize) {
+    let (partition, acks, batch) = (PartitionId::METADATA, Acks::All, Bytes::from(vec![0; bytes]));
+    let sent_on = SentOn::Peer { peer: peer(node), request, partition, acks, batch };
+    congestion.hold(NOW, sent_on, demand(bytes));
+}
+
+/// The connection that may go on, or the request of another node.
+fn admit(congestion: &mut Congestion, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<u32> {
+    congestion.admit(now, fits).map(number)
+}
+
+fn number(who: Who) -> u32 {
+    match who {
+        Who::Connection(connection) => connection.slot,
+        Who::SentOn(SentOn::Peer { request, .. }) => request as u32,
+        Who::SentOn(sent_on) => panic!("{sent_on:?}"),
+    }
+}
+
+#[test]
+fn those_who_wait_are_served_in_the_order_of_their_coming() {
+    let mut congestion = Congestion::default();
+    assert!(!congestion.must_wait(NOW, connection(0), demand(10), |_| true));
+    for slot in 0..3 {
+        assert!(congestion.must_wait(NOW, connection(slot), demand(10), |_| slot > 0));
+        assert!(
+            congestion.must_wait(NOW, connection(slot), demand(10), |_| true),
+            "asked again, it still waits"
+        );
+    }
+    assert_eq!(admit(&mut congestion, NOW, |_| false), None);
+    for slot in 0..3 {
+        assert_eq!(admit(&mut congestion, NOW, |first| first.bytes == 10), Some(slot));
+        assert!(!congestion.must_wait(NOW, connection(slot), demand(10), |_| false));
+        assert!(
+            congestion.must_wait(NOW, connection(slot), demand(20), |_| true),
+            "its next request, behind the others"
+        );
+    }
+    assert_eq!(congestion.waits(), 6);
+}
+
+#[test]
+fn nobody_waits_for_ever() {
+    let mut congestion = Congestion::default();
+    assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| false));
+    assert_eq!(congestion.deadline(), Some(NOW + TIMEOUT));
+    assert_eq!(admit(&mut congestion, Mono(1), |_| false), None);
+    assert_eq!(admit(&mut congestion, NOW + TIMEOUT, |_| false), Some(0));
+    for _ in 0..2 {
+        assert!(
+            !congestion.must_wait(NOW + TIMEOUT, connection(0), demand(10), |_| false),
+            "the store refuses it"
+        );
+    }
+    assert_eq!(congestion.deadline(), None);
+}
+
+#[test]
+fn who_has_gone_holds_nobody_up() {
+    let mut congestion = Congestion::default();
+    for slot in 0..2 {
+        assert!(congestion.must_wait(NOW, connection(slot), demand(10 - slot as usize), |_| false));
+    }
+    congestion.forget(connection(0));
+    assert_eq!(admit(&mut congestion, NOW, |first| first.bytes == 9), Some(1));
+}
+
+#[test]
+fn who_needs_no_room_any_more_waits_anew_with_what_it_sends_next() {
+    let mut host = ShardHost::new(config(ShardId(0), 1));
+    let later = NOW + Duration::from_secs(4);
+    assert!(host.congestion.must_wait(NOW, connection(0), demand(10), |_| false));
+    assert!(
+        !host.must_wait_for_room(later, connection(0), demand(0)),
+        "another node leads its partition by now"
+    );
+    assert!(host.congestion.must_wait(later, connection(0), demand(20), |_| false));
+    assert_eq!(host.congestion.deadline(), Some(later + TIMEOUT));
+    assert_eq!(admit(&mut host.congestion, later, |first| first.bytes == 20), Some(0));
+    assert!(!host.must_wait_for_room(later, connection(0), demand(0)));
+    assert!(
+        host.congestion.must_wait(later, connection(0), demand(30), |_| false),
+        "its turn was that of another one"
+    );
+}
+
+#[test]
+fn what_other_nodes_have_sent_on_waits_among_the_others() {
+    let mut congestion = Congestion::default();
+    assert!(!congestion.must_hold(demand(10), |_| true));
+    assert!(congestion.must_hold(demand(10), |_| false));
+    hold(&mut congestion, 1, 7, 10);
+    assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| true), "it has come later");
+    assert!(congestion.must_hold(demand(10), |_| true), "so have these");
+    hold(&mut congestion, 2, 8, 20);
+    hold(&mut congestion, 1, 9, SENT_ON_BYTES_MAX - 30);
+    congestion.forget_peer(peer(2));
+    assert!(congestion.must_hold(demand(20), |_| false));
+    assert_eq!(admit(&mut congestion, NOW, |first| first.bytes == 10), Some(7));
+    assert_eq!(admit(&mut congestion, NOW, |_| true), Some(0));
+    assert_eq!(admit(&mut congestion, NOW, |_| false), None);
+    assert_eq!(admit(&mut congestion, NOW + TIMEOUT, |_| false), Some(9));
+    assert_eq!(congestion.sent_on_bytes, 0);
+}
+
+#[test]
+fn what_a_node_has_sent_on_waits_until_its_own_connection_ends() {
+    let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
+    let address = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 1 };
+    let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), vec![address]));
+    let (now, mut effects) = (Now { mono: Mono(1_000_000_000), wall: TimestampMs(0) }, Vec::new());
+    let theirs = connection(0);
+    let accepted =
+        Event::Accepted { connection: theirs, listener: Listener::Peer, ends: None, encryption: None };
+    host.handle(now, accepted, &mut effects);
+    let (version_min, version_max) = (VERSION_MIN, VERSION);
+    let hello = Hello { version_min, version_max, node: NodeId(1), shard: ShardId(0), from: of(2) };
+    let hello = encode(Kind::Hello, &hello, []).concat();
+    host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&hello) }, &mut effects);
+    hold(&mut host.congestion, 2, 7, 10);
+
+    // It is silent for a while, and this node's connection to it is lost. It still waits for answers.
+    host.give_up_peer(now.mono, peer(2), &mut effects);
+    let lost = LinkEvent::Lost { peer: peer(2), loss: Loss::Closed };
+    host.handle_link_event(now.mono, lost, &mut effects);
+    host.poll_links(now.mono, &mut effects);
+    assert_eq!(host.congestion.sent_on_bytes, 10);
+    host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&[]) }, &mut effects);
+    assert_eq!(host.congestion.sent_on_bytes, 0);
+}
+
+#[test]
+fn where_too_much_was_sent_on_the_store_is_asked_first_about_what_came_first() {
+    let mut congestion = Congestion::default();
+    assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| false));
+    for request in 1..=3 {
+        assert!(congestion.must_hold(demand(SENT_ON_BYTES_MAX / 2), |_| true), "{request} overtakes nobody");
+        hold(&mut congestion, 1, request, SENT_ON_BYTES_MAX / 2);
+    }
+    assert_eq!(congestion.take_excess().map(number), Some(1));
+    assert!(congestion.take_excess().is_none());
+}
+
+#[test]
+fn what_needs_no_room_overtakes_nothing_for_its_partition() {
+    let mut host = ShardHost::new(config(ShardId(0), 2));
+    hold(&mut host.congestion, 2, 7, 10);
+    let now = Now { mono: NOW, wall: TimestampMs(0) };
+    let other = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+    for (partition, waiting) in [(other, 1), (PartitionId::METADATA, 3)] {
+        // An empty batch takes as little of the store as one whose partition another node leads.
+        let batches = vec![ForwardedBatch {
+            place: 0,
+            partition,
+            order: Order::ByClient,
+            sender: None,
+            batch: Bytes::new(),
+            arrived: NOW,
+        }];
+        host.handle_sent_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
+        host.handle_sent_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
+        assert_eq!(host.congestion.waiting.len(), waiting);
+    }
+    assert!(host.congestion.admit(NOW, |_| true).is_some());
+    assert!(host.congestion.admit(NOW, |_| false).is_some(), "they need no room and follow at once");
+}
+
+#[test]
+fn who_waits_here_and_for_another_shard_does_so_once() {
+    let mut node = TestNode::new(2, |host| host);
+    let client = node.greet(0);
+    // Of two partitions in a row each shard has one.
+    let part = |index| ProducePart { topic: TopicId([1; 16]), partition: PartitionIndex(index), length: 1 };
+    let parts = vec![part(0), part(1)];
+    let produce = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &[0; 2]);
+    let (now, mut effects) = (node.now, Vec::new());
+    let host = node.shard_mut(0);
+    let is_busy =
+        |host: &mut ShardHost| host.congestion.must_wait(now.mono, connection(99), demand(10), |_| false);
+
+    assert!(is_busy(host));
+    let received = Event::Received { connection: client, data: Received::Lent(&produce) };
+    host.handle(now, received, &mut effects);
+    assert_eq!(host.congestion.waiting.len(), 2, "it waits here");
+    (0..PRODUCES_MAX).for_each(|_| host.peers.handle_asked(ShardId(1), Asking::Produce));
+    host.resume_producers(now, &mut effects);
+    assert!(host.congestion.waiting.is_empty(), "it waits for the other shard");
+    assert!(is_busy(host));
+    host.peers.handle_over(ShardId(1), Asking::Produce);
+    host.resume_connections(now, &mut effects);
+    let is_sent_on =
+        |effect: &Effect<Mail>| matches!(effect, Effect::Mail { mail: Mail::Produce { .. }, .. });
+    assert!(effects.iter().any(is_sent_on), "{effects:?}");
+}
+
+#[test]
+fn all_that_waits_is_told_and_keeps_to_its_bound() {
+    let mut host = ShardHost::new(config(ShardId(0), 2));
+    let now = Now { mono: NOW, wall: TimestampMs(0) };
+    let half = Bytes::from(vec![0; SENT_ON_BYTES_MAX / 2]);
+    let mut effects = Vec::new();
+    for (request, answers) in [(1, 0), (2, 1), (3, 2)] {
+        let batch = |place| ForwardedBatch {
+            place,
+            partition: PartitionId::METADATA,
+            order: Order::ByClient,
+            sender: None,
+            batch: half.clone(),
+            arrived: NOW,
+        };
+        let batches = vec![batch(0), batch(1)];
+        // Another node leads one of the partitions: the store needs no room for that.
+        host.hold(
+            now,
+            SentOn::Shard { shard: ShardId(1), request, acks: Acks::All, batches },
+            demand(half.len()),
+            &mut effects,
+        );
+        assert_eq!(effects.len(), answers, "what came first is answered");
+        let ShardReport::Stats(stats) = host.report(Question::Stats) else { panic!("asked for them") };
+        let told = stats.memory.into_iter().find(|held| held.owner == "waiting_batches").unwrap();
+        assert_eq!((told.bytes, told.bytes_max), (2 * half.len() as u64, Some(SENT_ON_BYTES_MAX as u64)));
+    }
+}
