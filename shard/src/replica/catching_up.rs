@@ -24,6 +24,8 @@ use super::refill::KNOWS_AFTER;
 
 /// Tickets of reads from segments have this bit.
 const READS_FROM: u64 = 1 << 63;
+/// Added to what a replica lacks that is only filled for a move, so that it queues behind all repairs.
+const BEHIND_REPAIRS: u64 = 1 << 63;
 /// Reads at a time.
 const READS_MAX: usize = 4;
 /// Bytes that are read and sent at a time, unless one batch is larger. Producers of this shard wait while it deals with them.
@@ -217,7 +219,11 @@ impl Replicas {
         if self.catching_up.turn != Some(id) || !self.catching_up.is_free(now, is_urgent) {
             let lacks = |partition: &Partition| {
                 let next = from.map_or(partition.log_start(), |from| from.offset);
-                (partition.end().get() - next.get()).max(1).cast_unsigned()
+                let is_arriving = self.copies.get(&id).is_some_and(|copy| {
+                    copy.is_arriving(follower, &partition.voters().unwrap_or(&copy.initial).0)
+                });
+                let records = (partition.end().get() - next.get()).max(1).cast_unsigned();
+                if is_arriving { BEHIND_REPAIRS + records } else { records }
             };
             let lacks = if is_urgent { 0 } else { store.partition(id).map_or(1, lacks) };
             self.catching_up.waiting.insert(id, lacks);
@@ -274,7 +280,7 @@ impl Replicas {
         let Some(partition) = store.partition(id) else { return };
         let (Ok(Found::Batches(bytes)), Some(copy)) = (read.result, self.copies.get_mut(&id)) else { return };
         let (me, epoch) = (copy.me, copy.epoch);
-        let is_arriving = copy.is_arriving(to, partition.voters().unwrap_or(&copy.initial));
+        let is_arriving = copy.is_arriving(to, &partition.voters().unwrap_or(&copy.initial).0);
         let Role::Leader(leading) = &mut copy.role else { return };
         let follower =
             leading.followers.iter_mut().find(|follower| follower.id == to && follower.round == round);
@@ -326,7 +332,8 @@ mod tests {
     use super::*;
     use crate::replica::copy::Copy;
     use crate::replica::leading::Leading;
-    use crate::replica::testing::{copy_on, follower};
+    use crate::replica::moves::Mandate;
+    use crate::replica::testing::{ID, copy_on, follower};
 
     #[test]
     fn a_copy_that_begins_anew_does_so_whatever_was_being_read_for_it() {
@@ -397,6 +404,25 @@ mod tests {
         assert_eq!(catching_up.next_turn(Mono(8)), None);
         let turns = core::iter::from_fn(|| catching_up.next_turn(Mono(9)));
         assert_eq!(turns.collect::<Vec<_>>(), [id(3), id(2), id(1)]);
+    }
+
+    #[test]
+    fn a_replaced_disk_is_read_for_before_a_move_that_lacks_less() {
+        let [me, replaced, leaving, arriving] = [1, 2, 3, 4].map(copy_on);
+        let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![me, leaving]), 9);
+        let copy = replicas.copies.get_mut(&ID).unwrap();
+        copy.wanted = Voters(vec![me, replaced, arriving]);
+        copy.mandate =
+            Mandate::Permit { serial: 1, moving_from: Some(vec![me, replaced, leaving]), epoch: None };
+        let other = PartitionId::METADATA;
+        let mut first_of = |follower| {
+            replicas.catching_up = CatchingUp::default();
+            replicas.catching_up.waiting.insert(other, 1_000_000);
+            let read = SegmentRead { id: ID, follower, round: 0, from: None };
+            replicas.read_for::<()>(Mono(1), read, &mut store, &mut Vec::new());
+            replicas.catching_up.next_turn(Mono(1))
+        };
+        assert_eq!([replaced, arriving].map(&mut first_of), [Some(ID), Some(other)]);
     }
 
     #[test]

@@ -236,7 +236,9 @@ impl Replicas {
             self.open.insert(id);
             return;
         }
-        let (voters, is_moving) = (partition.voters().unwrap_or(&copy.initial), copy.mandate.is_moving());
+        let voters = partition.voters().unwrap_or(&copy.initial);
+        let wanted = copy.wanted.0.iter().copied();
+        let arriving: Vec<ReplicaId> = wanted.filter(|other| copy.is_arriving(*other, &voters.0)).collect();
         let Role::Leader(leading) = &mut copy.role else { return };
         let (mut is_open, mut begins_anew, mut lagging) = (false, false, Vec::new());
         for follower in &mut leading.followers {
@@ -252,7 +254,7 @@ impl Replicas {
             if is_sent {
                 follower.call(leading.roll_calls);
             }
-            let is_arriving = is_moving && !voters.0.contains(&follower.id);
+            let is_arriving = arriving.contains(&follower.id);
             while is_sent
                 && (!is_arriving || self.throttle.is_free(now))
                 && let Some(body) = follower.poll_append(now, partition)
@@ -291,7 +293,7 @@ impl Replicas {
             // Before it is sent anything: what it gets first may be deleted further on.
             store.note_held_by_all(id, Offset::ZERO);
         }
-        lagging.sort_unstable_by_key(|&(_, _, from)| Reverse(from));
+        lagging.sort_unstable_by_key(|&(follower, _, from)| (arriving.contains(&follower), Reverse(from)));
         // Each keeps the partition open until what is read has been sent.
         for (follower, round, from) in lagging {
             self.read_for(now, SegmentRead { id, follower, round, from }, store, effects);

@@ -162,9 +162,11 @@ impl View<'_> {
     /// A learner that has caught up votes.
     fn add(&self) -> Option<Next> {
         let end = self.partition.end();
-        let is_lacking = !matches!(self.copy.mandate, Mandate::Learners(_)) && !self.copy.mandate.is_moving();
+        let is_repair = |id: &ReplicaId| {
+            !matches!(self.copy.mandate, Mandate::Learners(_)) && !self.copy.is_arriving(*id, self.voters)
+        };
         let is_ready = |id: &ReplicaId| {
-            if !is_lacking {
+            if !is_repair(id) {
                 // Nothing is gained by hurrying.
                 return self.keeps_up(*id);
             }
@@ -174,6 +176,7 @@ impl View<'_> {
         };
         let ready: Vec<ReplicaId> = self.coming().filter(is_ready).collect();
         // Two voters need each other: a lone one takes the first in when the second can follow at once.
+        let is_lacking = ready.iter().any(is_repair);
         let needed = if self.voters.len() == 1 && !is_lacking { self.coming().count().min(2) } else { 1 };
         let come = ready.first().filter(|_| ready.len() >= needed)?;
         Some(Next::Voters(Voters(self.voters.iter().chain([come]).copied().collect())))

@@ -3,8 +3,11 @@
 //! A node may hear of the metadata late, and a copy that has left deletes its records. So the leader of a partition that has ever moved
 //! changes its voters only with a permit: a record of the metadata that names an epoch of its own reign. Who has that has all that was
 //! decided before it was elected, and cannot take a move back that is over.
+//!
+//! Repair comes before moves. A replica that makes up for a replaced disk is not part of the move: the throttle does not apply to it, and
+//! the partition counts as under-replicated until it votes.
 
-use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 
 use crate::partition::Partition;
@@ -26,8 +29,8 @@ pub enum Mandate {
     Permit {
         /// Tells this wish from earlier ones.
         serial: u64,
-        /// Whether the partition is on its way.
-        is_moving: bool,
+        /// While the partition moves: the replicas that it moves from, on the disks that their nodes have now.
+        moving_from: Option<Vec<ReplicaId>>,
         /// The leader of this epoch may change the voters, for as long as no other one leads.
         epoch: Option<LeaderEpoch>,
     },
@@ -39,7 +42,12 @@ impl Mandate {
     }
 
     pub(super) const fn is_moving(&self) -> bool {
-        matches!(self, Self::Permit { is_moving: true, .. })
+        matches!(self, Self::Permit { moving_from: Some(_), .. })
+    }
+
+    /// Whether a move is under way that gives the partition this replica.
+    pub(super) fn adds(&self, replica: ReplicaId) -> bool {
+        matches!(self, Self::Permit { moving_from: Some(from), .. } if !from.contains(&replica))
     }
 }
 
@@ -86,9 +94,18 @@ impl Copy {
         self.reign = Some(goes_on.map_or(self.epoch, |reign| *reign.start())..=self.epoch);
     }
 
-    /// Whether a copy is filled for a move: nobody misses it meanwhile.
-    pub(super) fn is_arriving(&self, other: ReplicaId, Voters(voters): &Voters) -> bool {
-        self.mandate.is_moving() && !voters.contains(&other)
+    /// On the leader: whether a replica is being filled only for a move, so that the partition has its full redundancy without it.
+    pub(super) fn is_arriving(&self, other: ReplicaId, voters: &[ReplicaId]) -> bool {
+        let Mandate::Permit { moving_from: Some(from), .. } = &self.mandate else { return false };
+        // A new disk on a node that the partition leaves is not filled: the replicas that the move adds are the repair.
+        let has_lost_one = from.iter().any(|old| !voters.contains(old) && !self.wanted.0.contains(old));
+        !voters.contains(&other) && !from.contains(&other) && !has_lost_one
+    }
+
+    /// On the leader: the replicas that lack a vote and are needed for the partition's full redundancy.
+    pub(super) fn under_repair(&self, voters: &[ReplicaId]) -> impl Iterator<Item = ReplicaId> {
+        let wanted = self.wanted.0.iter().copied();
+        wanted.filter(move |wanted| !voters.contains(wanted) && !self.is_arriving(*wanted, voters))
     }
 }
 
@@ -120,6 +137,7 @@ impl Replicas {
         let (start, end) = (partition.log_start(), partition.end());
         let voters = partition.voters().unwrap_or(&copy.initial);
         let coming = copy.wanted.0.iter().filter(|wanted| !voters.0.contains(wanted));
+        let coming = coming.filter(|wanted| copy.mandate.adds(**wanted));
         let lacks =
             |other: &ReplicaId| end.get() - leading.reached(*other).unwrap_or(start).clamp(start, end).get();
         let records: u128 = coming.map(|other| u128::from(lacks(other).cast_unsigned())).sum();

@@ -156,7 +156,8 @@ impl Replicas {
         }
     }
 
-    fn why_behind(&self, node: NodeId) -> WhyBehind {
+    /// What would keep the replicas of another node from catching up; [`WhyBehind::Copying`] if nothing does.
+    pub fn why_behind(&self, node: NodeId) -> WhyBehind {
         let says = |at: Mono| self.looked_at < at + SAID_WITHIN;
         let mut its = self.heard.iter().filter(|(peer, _)| peer.node == node);
         if !self.is_heard(node) {
@@ -175,25 +176,31 @@ impl Replicas {
         let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
         self.copies.iter().filter_map(move |(&id, copy)| {
             let partition = store.partition(id)?;
+            let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
+            let is_moving = copy.mandate.is_moving();
             let leading = match &copy.role {
                 Role::Leader(leading) => leading,
                 // Who stands again to change the voters leads on.
-                Role::Candidate { voters, .. } => {
-                    return (voters.is_some() && !copy.mandate.is_moving()).then(|| (id, Vec::new()));
+                Role::Candidate { voters: next, .. } => {
+                    let is_short = !is_moving || copy.under_repair(voters).next().is_some();
+                    return (next.is_some() && is_short).then(|| (id, Vec::new()));
                 }
                 Role::Follower(_) | Role::Canvassing { .. } => return None,
             };
-            let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
-            // While a partition moves, those that vote have it; copies that are being filled for that are missed by nobody.
-            let wanted = if copy.mandate.is_moving() { voters } else { &copy.wanted.0 };
+            // While a partition moves, it depends on all its voters, also on those that are to leave.
+            let wanted = if is_moving { voters } else { &copy.wanted.0 };
             let is_whole = |other: &ReplicaId| {
                 *other == copy.me
                     || heard.contains(&other.node)
                         && leading.is_whole(*other, self.looked_at, partition.end())
             };
             let has_voters = wanted.is_empty() || voters.len() == wanted.len();
-            let lacking = wanted.iter().filter(|&other| !voters.contains(other) || !is_whole(other));
-            let lacking: Vec<NodeId> = lacking.map(|other| other.node).collect();
+            let lagging = wanted.iter().copied().filter(|other| voters.contains(other) && !is_whole(other));
+            let mut lacking: Vec<NodeId> =
+                lagging.chain(copy.under_repair(voters)).map(|other| other.node).collect();
+            // The lost replica of a node and its new one are one problem.
+            lacking.sort_unstable();
+            lacking.dedup();
             (!leading.is_confirmed || !has_voters || !lacking.is_empty()).then_some((id, lacking))
         })
     }
@@ -203,7 +210,9 @@ impl Replicas {
     pub fn catching_up(&self, store: &Store, is_led: impl Fn(PartitionId) -> bool) -> u64 {
         let is_behind = |&(&id, copy): &(&PartitionId, &Copy)| {
             let Some(partition) = store.partition(id) else { return false };
-            if copy.is_arriving(copy.me, partition.voters().unwrap_or(&copy.initial)) {
+            let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
+            // Only the leader knows whether a replica that a move adds is needed as a repair, and reports it then.
+            if copy.mandate.adds(copy.me) && !voters.contains(&copy.me) {
                 return false;
             }
             let following = match &copy.role {
@@ -212,7 +221,6 @@ impl Replicas {
                 Role::Follower(_) | Role::Canvassing { .. } => return is_led(id),
                 Role::Candidate { .. } | Role::Leader(_) => return false,
             };
-            let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
             let lags =
                 |committed| following.pace.lags(self.looked_at, partition.end(), committed, UNDER_WAY_WITHIN);
             let lacks_vote = !voters.contains(&copy.me) && !copy.mandate.learners().contains(&copy.me);

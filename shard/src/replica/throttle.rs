@@ -1,5 +1,5 @@
-//! A ceiling for what a shard sends to copies that are filled for a move, old records and new ones alike. Copies that vote are never held
-//! back by it: producers may wait for those.
+//! A ceiling for what a shard sends to copies that are filled for a move, old records and new ones alike. It never holds back voters,
+//! which producers may wait for, or replicas that make up for a replaced disk.
 
 use core::time::Duration;
 

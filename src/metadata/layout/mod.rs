@@ -211,7 +211,8 @@ impl Catalog {
             let learners = self.members().iter().copied().filter(|member| !self.votes(member.node));
             return Mandate::Learners(learners.collect());
         }
-        self.placed(id).map_or(Mandate::SameNodes, Placed::mandate)
+        let settled = || self.copies_on(self.settled(id), id);
+        self.placed(id).map_or(Mandate::SameNodes, |placed| placed.mandate(settled))
     }
 
     /// The disk that a member has now.

@@ -195,8 +195,13 @@ impl Placed {
         ReplicaId { copy: disk.copy.wrapping_add(since), ..disk }
     }
 
-    pub(super) const fn mandate(&self) -> Mandate {
-        Mandate::Permit { serial: self.serial, is_moving: self.is_moving(), epoch: self.permit }
+    /// What its leader may do; `settled` gives the replicas that it had before its move.
+    pub(super) fn mandate(&self, settled: impl FnOnce() -> Vec<ReplicaId>) -> Mandate {
+        Mandate::Permit {
+            serial: self.serial,
+            moving_from: self.is_moving().then(settled),
+            epoch: self.permit,
+        }
     }
 
     fn send(&mut self, nodes: &[NodeId], edition: u64) {
