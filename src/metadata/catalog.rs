@@ -256,11 +256,10 @@ impl Catalog {
                 self.topics.insert(*id, topic);
                 self.place(*id, 0);
             }
-            Change::AlterTopic { id, configs } => {
-                if let Some(topic) = self.topics.get_mut(id) {
-                    topic.configure(configs);
-                }
-            }
+            Change::AlterTopic { id, configs } => match self.topics.get_mut(id) {
+                Some(topic) => topic.configure(configs),
+                None => self.apply_availability(*id, configs),
+            },
             Change::AlterGroups { configs, .. } => {
                 let topic = self.names.get(OFFSETS_TOPIC).and_then(|id| self.topics.get_mut(id));
                 if let Some(topic) = topic {

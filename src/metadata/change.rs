@@ -11,6 +11,7 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::layout::LayoutChange;
+use super::layout::availability::UNAVAILABLE;
 use super::level::Level;
 use crate::access::permissions::AlterAcls;
 use crate::access::quotas::AlterQuota;
@@ -158,6 +159,8 @@ const KIND_QUOTA: u8 = 4;
 const KIND_LAYOUT: u8 = 5;
 /// The topic of transactional ids comes into being. It is said as in form 1, but so that releases without transactions do not read on.
 const KIND_TRANSACTIONS: u8 = 6;
+/// The nodes that new partitions avoid. Encoded as in form 1, behind a kind that releases which would not avoid them refuse.
+const KIND_UNAVAILABLE: u8 = 8;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,6 +205,7 @@ impl Change {
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
             Self::AlterQuota(_) => Level::QUOTAS,
             Self::Layout(_) => Level::LAYOUT,
+            Self::AlterTopic { id: UNAVAILABLE, .. } => Level::SAFEGUARDS,
             Self::CreateTopic { name, .. } if name == TRANSACTIONS_TOPIC => Level::TRANSACTIONS,
             Self::CreateTopic { .. }
             | Self::AlterTopic { .. }
@@ -225,7 +229,9 @@ impl Change {
                 record(head, rkyv::to_bytes(&create))
             }
             Self::AlterTopic { id, configs } => {
-                record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }))
+                let head: &[u8] =
+                    if id == UNAVAILABLE { &[FORM_KINDS, KIND_UNAVAILABLE, 1] } else { &[FORM_TOPICS] };
+                record(head, rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }))
             }
             Self::AlterGroups { configs, level: Level::FIRST } => {
                 let alter = TopicChange::AlterTopic { id: OF_GROUPS, configs };
@@ -270,7 +276,7 @@ impl Change {
     pub fn decode(value: &[u8]) -> Result<Self, UnreadableChange> {
         let malformed = |_: ArchiveError| UnreadableChange::Malformed;
         match value {
-            [FORM_TOPICS, body @ ..] | [FORM_KINDS, KIND_TRANSACTIONS, 1, body @ ..] => {
+            [FORM_TOPICS, body @ ..] | [FORM_KINDS, KIND_TRANSACTIONS | KIND_UNAVAILABLE, 1, body @ ..] => {
                 rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed)
             }
             [FORM_MEMBERS, body @ ..] => {

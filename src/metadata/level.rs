@@ -90,14 +90,16 @@ impl ShardHost {
         }
     }
 
-    /// Each other node, with the level that it has said it reads.
+    /// Each other node, with the level that it has said it reads: to this process or, if that has not heard it, to a controller before.
     fn members_read(&self) -> impl Iterator<Item = (NodeId, Level)> {
         let others =
             self.links.iter().flat_map(|links| links.others().map(|node| (node, links.version(node))));
         // What is written only concerns those that a founded cluster has.
         let others =
             others.filter(|(node, _)| self.catalog.cluster().is_none() || self.catalog.is_member(*node));
-        others.map(|(node, protocol)| (node, Level::read_by(protocol)))
+        others.map(|(node, heard)| {
+            (node, Level::read_by(if heard == 0 { self.catalog.recorded_protocol(node) } else { heard }))
+        })
     }
 
     /// The nodes that hold a higher level back, with what they read: as numbers that this shard tells of itself.

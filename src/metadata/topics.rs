@@ -14,6 +14,7 @@ use super::controller::{Command, Controller, Decision, Origin, Step};
 use super::level::Level;
 use super::placement;
 use super::post::MetadataPost;
+use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::groups::Allowance;
 use crate::host::ShardHost;
 use crate::host::audit;
@@ -139,7 +140,10 @@ impl ShardHost {
         {
             left.spend(DECISION_STEPS);
             match step {
-                Step::Log(change) => self.log_change(now, &change, effects),
+                Step::Log(change) => {
+                    log_unavailable_nodes(self, &change);
+                    self.log_change(now, &change, effects);
+                }
                 Step::Answer(origin, decision) => self.tell_decision(origin, decision, effects),
             }
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_client::Client;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
+use ringmain_wire::native::cluster::ClusterDescription;
 use ringmain_wire::native::layout::LayoutResponse;
 use serde::Serialize;
 
@@ -63,11 +64,12 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
     with_client(&arguments.broker, async |client| {
         let loads = measure(&client, arguments.measure).await?;
         let layout = client.layout(true).await?;
-        match check_calm(&client, &layout).await {
+        let cluster = client.describe_cluster().await?;
+        match check_calm(&client, &cluster, &layout).await {
             Err(_) if arguments.dry_run => note(
                 format,
                 "not_calm",
-                "something is wrong or moving, which this plan ignores; see `ringmain cluster health`",
+                "something is wrong or moving; this plan only leaves out nodes that are down or leaving; see `ringmain cluster health`",
             ),
             calm => calm?,
         }
@@ -84,11 +86,10 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
             load: load(topic, index),
         };
         let before: Vec<Partition> = places.iter().map(partition).collect();
-        let staying = layout.nodes.iter().filter(|node| !node.is_leaving);
-        let after = spread(
-            &staying.map(|node| (node.node, node.rack.as_deref())).collect::<Vec<_>>(),
-            before.clone(),
-        );
+        let is_down = |node| cluster.nodes.iter().any(|other| other.node == node && !other.reachable);
+        let usable = layout.nodes.iter().filter(|node| !node.is_leaving && !is_down(node.node));
+        let after =
+            spread(&usable.map(|node| (node.node, node.rack.as_deref())).collect::<Vec<_>>(), before.clone());
         let changed = places.iter().zip(&after).filter(|((_, (_, nodes)), after)| **nodes != after.nodes);
         let plan = Plan::of(
             changed.map(|(&(topic, (index, _)), after)| Entry::new(topic, index, &after.nodes)).collect(),
@@ -112,8 +113,12 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
 }
 
 /// Moves would add to whatever is wrong.
-async fn check_calm(client: &Client, layout: &LayoutResponse) -> Result<(), Failure> {
-    let health = HealthDocument::new(&client.stats().await?, Some(&client.describe_cluster().await?));
+async fn check_calm(
+    client: &Client,
+    cluster: &ClusterDescription,
+    layout: &LayoutResponse,
+) -> Result<(), Failure> {
+    let health = HealthDocument::new(&client.stats().await?, Some(cluster));
     let Some(words) = health.problems.first().or(layout.under_way.first()) else { return Ok(()) };
     let words = words.split("; ").next().unwrap_or(words);
     Err(Failure::failed("not_calm", format!("nothing is balanced now: {words}"))

@@ -2,11 +2,12 @@
 //! [layout](crate::metadata::layout); here it is carried out. Logic without IO.
 //!
 //! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (copies come and go on this node), `progress`
-//! (what leaders tell of moves), `steward` (what the controller does by itself), `throttles`, `nearest` (copies for readers in
-//! other racks), `status` and `recovery` (for people).
+//! (what leaders tell of moves), `steward` (what the controller does by itself), `placing` (new partitions avoid nodes that are
+//! down), `throttles`, `nearest` (copies for readers in other racks), `status` and `recovery` (for people).
 
 mod joining;
 mod nearest;
+pub(crate) mod placing;
 mod progress;
 mod recovery;
 mod relocation;

@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use ringmain_shard::effect::Effects;
+use ringmain_shard::replica::status::WhyBehind;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LAYOUT_VERSION, MoveReport, Site};
 
+use super::placing::log_protocol_versions;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
@@ -76,6 +78,7 @@ impl ShardHost {
         if self.growth.steward.is_asking || !self.life.is_serving() || self.may_lack_topics() {
             return;
         }
+        log_protocol_versions(self);
         // A plan rests on all that is decided.
         let plans = plans && self.controller.as_ref().is_some_and(Controller::is_idle);
         let wish = self.recovery_to_record(now.wall).or_else(|| {
@@ -153,13 +156,13 @@ impl ShardHost {
         (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
     }
 
-    /// Whether a member is heard, and has room for copies.
+    /// Whether a member is heard, has room for replicas, and runs on the disk that the metadata names.
     pub(super) fn takes_copies(&self, node: NodeId) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         if node == self.identity.node {
             return !self.store.lacks_disk_room();
         }
-        cluster.replicas.is_heard(node) && !cluster.replicas.full_disks().contains(&node)
+        cluster.replicas.why_behind(node) == WhyBehind::Copying && !self.replaced_members().contains(&node)
     }
 
     fn next_moves(&self, plans: bool) -> Option<LayoutChange> {

@@ -7,7 +7,7 @@ use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::layout::Recovery;
 
 use super::places::Rows;
-use super::spread::{self, Racked};
+use super::spread::{self, Avoided, Racked};
 use super::{LayoutChange, Move, Placed, Step, planning};
 use crate::metadata::catalog::Catalog;
 use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
@@ -33,11 +33,11 @@ impl Catalog {
             _ => topic.places.target(PartitionIndex(0)).len(),
         };
         let rows = if self.has_layout() {
-            let nodes = self.racked();
-            // Rows are taken by index, which has come so far already.
-            let turn = self.layout.placed + u64::from(first) * (nodes.len().max(1) as u64 - 1);
+            let replicas_needed = (width / 2 + 1).max(topic.min_insync_replicas() as usize);
+            let avoided = Avoided { nodes: self.unavailable_nodes(), replicas_needed };
+            let rows = spread::rows(&self.racked(), width, (first, self.layout.placed), avoided);
             let disks = |row: Vec<NodeId>| row.into_iter().filter_map(|node| self.disk_of(node)).collect();
-            Rows::of(spread::rows(&nodes, width, turn).into_iter().map(disks))
+            Rows::of(rows.into_iter().map(disks))
         } else if first == 0 {
             Rows::round(&self.members, width)
         } else {
@@ -144,6 +144,7 @@ impl Catalog {
         self.layout.leaving.remove(&node);
         self.layout.sites.remove(&node);
         self.layout.joined.remove(&node);
+        self.layout.availability.forget(node);
         self.layout.rates.retain(|(of, _), _| *of != Some(node));
         self.layout.former.insert(node, member.copy);
     }

@@ -6,9 +6,10 @@
 //! go on with it or take it back.
 //!
 //! Reading order: `change` (the records), `places` (of one topic), this file, `applying`, `deciding`, `spread` (which nodes are chosen),
-//! `planning` (moves that the cluster makes by itself).
+//! `availability` (which nodes are avoided), `planning` (moves that the cluster makes by itself).
 
 mod applying;
+pub(crate) mod availability;
 mod change;
 pub(crate) mod deciding;
 mod places;
@@ -28,6 +29,7 @@ pub use ringmain_wire::peer::Site;
 pub use change::{LayoutChange, Move, Rate, Step};
 pub(crate) use places::{Placed, Places};
 
+use self::availability::Availability;
 use super::catalog::Catalog;
 use super::level::Level;
 
@@ -51,6 +53,7 @@ pub struct Layout {
     /// Partitions that were placed: the next topic begins where the last one ended.
     placed: u64,
     recoveries: Vec<Recovery>,
+    availability: Availability,
 }
 
 impl Layout {

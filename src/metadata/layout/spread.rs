@@ -15,19 +15,37 @@ pub(crate) fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
     chosen.iter().filter(|(_, other)| rack.is_some() && *other == rack).count()
 }
 
-/// So many of these, each from a rack that has had least; among equals the one that stands first.
-fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize) -> Vec<NodeId> {
+/// Nodes that new replicas avoid.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Avoided<'a> {
+    pub(super) nodes: &'a [NodeId],
+    /// How many replicas a partition needs to take records. So many avoid these nodes even if that puts them into one rack; for the
+    /// others racks come first, because an outage ends and the placement stays.
+    pub(super) replicas_needed: usize,
+}
+
+/// So many of these, each from a rack that has had least; among equals one that is not avoided, and then the one that stands first.
+fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize, avoided: Avoided<'_>) -> Vec<NodeId> {
     let (mut left, mut chosen): (Vec<_>, Vec<_>) = (nodes.collect(), Vec::new());
+    let cost = |node: Racked<'_>, chosen: &[Racked<'_>]| {
+        let is_avoided = avoided.nodes.contains(&node.0);
+        (is_avoided && chosen.len() < avoided.replicas_needed, sharing(node, chosen), is_avoided)
+    };
     while chosen.len() < count
-        && let Some(best) = (0..left.len()).min_by_key(|&place| sharing(left[place], &chosen))
+        && let Some(best) = (0..left.len()).min_by_key(|&place| cost(left[place], &chosen))
     {
         chosen.push(left.remove(best));
     }
     chosen.into_iter().map(|(node, _)| node).collect()
 }
 
-/// A list of `width` nodes for each node that leads, beginning with the one whose `turn` it is.
-pub(super) fn rows(nodes: &[Racked<'_>], width: usize, turn: u64) -> Vec<Vec<NodeId>> {
+/// A list of `width` nodes for each node that leads. Partitions take them by index, and partition `first` gets the one whose `turn` it is.
+pub(super) fn rows(
+    nodes: &[Racked<'_>],
+    width: usize,
+    (first, turn): (u32, u64),
+    avoided: Avoided<'_>,
+) -> Vec<Vec<NodeId>> {
     // The first of each rack, then the second of each: neighbours are in different racks.
     let mut counted: BTreeMap<&str, usize> = BTreeMap::new();
     let mut rank = |rack| {
@@ -40,8 +58,14 @@ pub(super) fn rows(nodes: &[Racked<'_>], width: usize, turn: u64) -> Vec<Vec<Nod
     ring.sort_unstable();
     let from =
         |first: usize| ring.iter().cycle().skip(first).take(ring.len()).map(|&(_, rack, node)| (node, rack));
-    let begin = turn.checked_rem(ring.len() as u64).unwrap_or(0) as usize;
-    (begin..begin + ring.len()).map(|first| choose(from(first), width)).collect()
+    let mut leaders: Vec<usize> =
+        (0..ring.len()).filter(|&at| !avoided.nodes.contains(&ring[at].2)).collect();
+    if leaders.is_empty() {
+        leaders.extend(0..ring.len());
+    }
+    let count = leaders.len().max(1) as u64;
+    leaders.rotate_left(((turn + u64::from(first) * (count - 1)) % count) as usize);
+    leaders.into_iter().map(|leader| choose(from(leader), width, avoided)).collect()
 }
 
 /// Who votes on the metadata among these: five of five or more, else three. Of two, both only if they did before: they would need each
@@ -53,7 +77,7 @@ pub(super) fn voters(nodes: &[Racked<'_>], before: &[NodeId]) -> Vec<NodeId> {
         3.. => 3,
         _ => before.len().clamp(1, 2),
     };
-    let chosen = |count| choose(old.iter().chain(&new).copied(), count);
+    let chosen = |count| choose(old.iter().chain(&new).copied(), count, Avoided::default());
     let is_spread = |voters: &[NodeId]| {
         let voters: Vec<Racked<'_>> =
             nodes.iter().copied().filter(|(node, _)| voters.contains(node)).collect();
@@ -89,14 +113,33 @@ mod tests {
 
     #[test]
     fn copies_go_round_the_nodes_and_never_share_a_rack_where_there_are_enough() {
-        let rows =
-            |racks, turn| rows(&racked(racks), 3, turn).iter().map(|row| numbers(row)).collect::<Vec<_>>();
+        let rows = |racks, turn| {
+            let rows = rows(&racked(racks), 3, (0, turn), Avoided::default());
+            rows.iter().map(|row| numbers(row)).collect::<Vec<_>>()
+        };
         assert_eq!(rows(&["", "", "", ""], 6), [[3, 4, 1], [4, 1, 2], [1, 2, 3], [2, 3, 4]]);
         let stretched = rows(&["a", "a", "b", "b", "c", "c"], 0);
         assert_eq!(stretched, [[1, 3, 5], [3, 5, 2], [5, 2, 4], [2, 4, 6], [4, 6, 1], [6, 1, 3]]);
         for row in rows(&["a", "a", "a", "b", "c"], 0) {
             assert!(row.contains(&4) && row.contains(&5), "{row:?}");
         }
+    }
+
+    #[test]
+    fn avoided_nodes_lead_nothing_and_get_replicas_only_for_want_of_nodes_or_racks() {
+        let rows = |racks, width, avoided: &[u32], replicas_needed| {
+            let nodes: Vec<NodeId> = avoided.iter().copied().map(NodeId).collect();
+            let rows = rows(&racked(racks), width, (0, 0), Avoided { nodes: &nodes, replicas_needed });
+            rows.iter().map(|row| numbers(row)).collect::<Vec<_>>()
+        };
+        assert_eq!(rows(&["", "", ""], 1, &[1], 1), [[2], [3]]);
+        assert_eq!(rows(&["", "", ""], 1, &[1, 2, 3], 1), [[1], [2], [3]]);
+        assert_eq!(rows(&["", "", "", ""], 3, &[2], 2), [[1, 3, 4], [3, 4, 1], [4, 1, 3]]);
+        assert_eq!(rows(&["", "", "", ""], 3, &[2, 3], 2), [[1, 4, 2], [4, 1, 2]]);
+        assert_eq!(rows(&["a", "a", "b"], 2, &[3], 2), [[1, 2], [2, 1]], "two replicas need each other");
+        let racks = &["a", "a", "b", "c"];
+        assert_eq!(rows(racks, 3, &[4], 2), [[1, 3, 4], [3, 2, 4], [2, 3, 4]]);
+        assert_eq!(rows(racks, 3, &[4], 3), [[1, 3, 2], [3, 2, 1], [2, 3, 1]]);
     }
 
     #[test]

@@ -254,6 +254,31 @@ fn small_topics_and_added_partitions_take_the_nodes_in_turns() {
 }
 
 #[test]
+fn new_and_added_partitions_avoid_the_nodes_that_were_unavailable_when_they_were_created() {
+    let mut catalog = cluster(4);
+    let mut log = |change: Change| catalog.apply(&Change::decode(&change.encode()).unwrap());
+    log(availability::unavailable(&nodes(&[2])));
+    log(Change::AddPartitions { id: ORDERS, partitions: 4 });
+    log(availability::unavailable(&[]));
+    log(Change::AddPartitions { id: ORDERS, partitions: 5 });
+    let placed: Vec<Vec<NodeId>> = catalog.partitions().map(|id| catalog.target(id)).collect();
+    assert_eq!(placed, [[1, 2, 3], [3, 4, 1], [4, 1, 3], [1, 3, 4], [1, 2, 3]].map(|row| nodes(&row)));
+    assert_eq!(catalog.level(), Level::SAFEGUARDS, "an older release would place them elsewhere");
+}
+
+#[test]
+fn protocol_versions_are_recorded_so_that_every_release_reads_on_and_go_with_their_nodes() {
+    let mut catalog = cluster(4);
+    let record = availability::protocols(&[(NodeId(1), 12), (NodeId(4), 13)]);
+    catalog.apply(&Change::decode(&record.encode()).unwrap());
+    let recorded = |catalog: &Catalog| [1, 2, 4].map(|node| catalog.recorded_protocol(NodeId(node)));
+    assert_eq!((recorded(&catalog), catalog.level()), ([12, 0, 13], Level::FIRST));
+    leave(&mut catalog, 4).unwrap();
+    ask(&mut catalog, LayoutChange::Forget(NodeId(4))).unwrap();
+    assert_eq!(recorded(&catalog), [12, 0, 0]);
+}
+
+#[test]
 fn the_last_member_has_nobody_to_ask_for_the_way() {
     let mut catalog = Catalog::default();
     found(&mut catalog, 1);

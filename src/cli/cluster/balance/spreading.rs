@@ -18,14 +18,19 @@ pub(super) struct Partition {
     pub(super) load: u64,
 }
 
-/// The same partitions, spread over these nodes: copies over racks, then over nodes, then leaders among their copies.
+/// The same partitions, spread over these nodes: copies over racks, then over nodes, then leaders among their copies. A partition
+/// with a replica on any other node stays as it is, because its move would wait for a node that is down.
 pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Partition> {
     let all: u128 = partitions.iter().map(|partition| u128::from(partition.load)).sum();
     let divided = u128::from(WEIGHT) * partitions.len() as u128;
     let weight = |partition: &Partition| {
         WEIGHT + (divided * u128::from(partition.load)).checked_div(all).unwrap_or(0) as u64
     };
-    let mut cluster = Cluster { nodes, weights: partitions.iter().map(weight).collect(), partitions };
+    let is_usable = |node: &NodeId| nodes.iter().any(|(other, _)| other == node);
+    let movable =
+        (0..partitions.len()).filter(|&place| partitions[place].nodes.iter().all(is_usable)).collect();
+    let mut cluster =
+        Cluster { nodes, weights: partitions.iter().map(weight).collect(), movable, partitions };
     cluster.part_racks();
     cluster.even_out(Burden::Copy);
     cluster.even_out(Burden::Lead);
@@ -49,6 +54,8 @@ struct Cluster<'a> {
     nodes: &'a [Racked<'a>],
     partitions: Vec<Partition>,
     weights: Vec<u64>,
+    /// The indexes of the partitions that may be changed.
+    movable: Vec<usize>,
 }
 
 impl Cluster<'_> {
@@ -76,7 +83,7 @@ impl Cluster<'_> {
     /// Copies that share a rack go to one that has fewer.
     fn part_racks(&mut self) {
         let mut sums = self.sums(Burden::Copy);
-        for place in 0..self.partitions.len() {
+        for place in self.movable.clone() {
             for from in self.partitions[place].nodes.clone().into_iter().rev() {
                 let partition = &self.partitions[place];
                 let free = sums.iter().filter(|(node, _)| !partition.nodes.contains(node));
@@ -94,7 +101,7 @@ impl Cluster<'_> {
     fn even_out(&mut self, burden: Burden) {
         let mut sums = self.sums(burden);
         // The heaviest first, so that few do.
-        let mut order: Vec<usize> = (0..self.partitions.len()).collect();
+        let mut order = self.movable.clone();
         order.sort_by_key(|&place| core::cmp::Reverse(self.weights[place]));
         let mut has_shifted = true;
         while core::mem::take(&mut has_shifted) {
@@ -174,6 +181,14 @@ mod tests {
             (vec![9; 4], vec![3; 4])
         );
         assert_eq!(spread(&nodes, after.clone()), after);
+    }
+
+    #[test]
+    fn partitions_with_a_replica_on_a_node_that_is_down_stay_and_count() {
+        let before = [vec![on(&[1, 4], 0); 2], vec![on(&[1, 2], 0); 2]].concat();
+        let after = spread(&racks(&["", "", ""]), before.clone());
+        assert_eq!(after[..2], before[..2]);
+        assert_eq!(counts(&after, Burden::Copy, 4), [2; 4]);
     }
 
     #[test]
