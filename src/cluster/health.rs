@@ -12,6 +12,7 @@ use ringmain_wire::peer::Clock;
 use tracing::{info, warn};
 
 use super::founding::named;
+use super::rollout::{self, SyncReports};
 use super::{Cluster, behind};
 use crate::host::ShardHost;
 use crate::metadata::catalog::{Catalog, Topic};
@@ -36,6 +37,7 @@ pub(crate) struct Watch {
     clock_sent: Option<Mono>,
     clocks: BTreeMap<NodeId, HeardClock>,
     standing: BTreeMap<Condition, Standing>,
+    pub(super) reports: SyncReports,
 }
 
 /// The clock of another node.
@@ -218,6 +220,7 @@ impl ShardHost {
         }
         cluster.watch.looked_at = Some(now.mono);
         self.tell_time(now);
+        rollout::send_report(self);
         let mut wrong = self.conditions();
         let shard = self.identity.shard;
         let (leaderless, under_replicated) = (self.leaderless(), self.under_replicated());
@@ -261,7 +264,7 @@ impl ShardHost {
     }
 
     /// Whether another node is connected and says something.
-    fn is_there(&self, status: &PeerStatus) -> bool {
+    pub(super) fn is_there(&self, status: &PeerStatus) -> bool {
         let is_heard = |cluster: &Cluster| cluster.replicas.is_heard(status.node);
         status.connected > 0 && self.cluster.as_ref().is_some_and(is_heard)
     }

@@ -36,6 +36,7 @@ mod reasons;
 pub(crate) mod relay;
 pub(crate) mod remote;
 mod returned;
+pub(crate) mod rollout;
 mod room;
 mod set_back;
 #[cfg(test)]
@@ -210,6 +211,7 @@ impl ShardHost {
             Kind::AskHeat => self.handle_heat_asked(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
             Kind::PaceTold => self.handle_pace_told(now.mono, from, frame),
+            Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
             Kind::Clock => self.handle_clock(now, from, frame),
             Kind::Listens => self.handle_listens(from, Listener::Kafka, frame),
             Kind::ListensTls => self.handle_listens(from, Listener::KafkaTls, frame),
@@ -248,6 +250,7 @@ impl ShardHost {
             LinkEvent::Up { peer, .. } => {
                 cluster.replicas.handle_heard(now, peer);
                 cluster.replicas.handle_connected(peer);
+                cluster.watch.reports.handle_connected();
                 self.tell_standing(peer);
                 self.tell_announcements(peer);
                 self.tell_driver(peer);

@@ -1,9 +1,11 @@
-//! Whether the node lives, and whether it serves.
+//! Whether the node lives, whether it serves, and whether a rollout may stop the next node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
+use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use ringmain_client::{Client, ClientError};
 use ringmain_wire::native::cluster::NO_NODE;
@@ -12,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::App;
 use super::problem::Problem;
+use crate::cluster::rollout;
 
 /// A node that takes longer for the smallest question is not ready. An election takes less.
 const READY_WITHIN: Duration = Duration::from_secs(2);
@@ -23,13 +26,21 @@ pub(super) async fn alive() -> Response {
     ("application/json", r#"{"status":"alive"}"#).into_answer()
 }
 
-/// `GET /readyz`: the shards answer, too, have joined their cluster, and hear a majority of it.
-pub(super) async fn ready(State(app): State<Arc<App>>) -> Result<Response, Problem> {
+/// `GET /readyz`: the shards answer, too, have joined their cluster, and hear a majority of it. With `in_sync=true` all nodes also
+/// have to be up and all replicas in sync.
+pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Problem> {
+    let wants_in_sync = wants_in_sync(&uri)?;
     let mut obstacle = None;
     let ask = async {
         let client = app.node.here.client().await?;
         loop {
-            obstacle = find_obstacle(client).await?;
+            obstacle = match find_obstacle(client).await? {
+                Some(obstacle) => Some(format!(
+                    "this node {obstacle}; `ringmain cluster health` says why, and other nodes may serve"
+                )),
+                None if wants_in_sync => find_rollout_obstacle(&client.stats().await?),
+                None => None,
+            };
             if obstacle.is_none() {
                 return Ok::<_, ClientError>(());
             }
@@ -40,9 +51,7 @@ pub(super) async fn ready(State(app): State<Arc<App>>) -> Result<Response, Probl
     match (asked, obstacle) {
         (Ok(Ok(())), _) => Ok(("application/json", r#"{"status":"ready"}"#).into_answer()),
         (Ok(Err(error)), _) => Err(Problem::unavailable(format!("the broker does not serve: {error}"))),
-        (Err(_), Some(obstacle)) => Err(Problem::unavailable(format!(
-            "this node {obstacle}; `ringmain cluster health` says why, and other nodes may serve"
-        ))),
+        (Err(_), Some(obstacle)) => Err(Problem::unavailable(obstacle)),
         (Err(_), None) => Err(Problem::unavailable(format!(
             "the broker did not answer within {} s",
             READY_WITHIN.as_secs()
@@ -69,6 +78,30 @@ async fn find_obstacle(client: &Client) -> Result<Option<&'static str>, ClientEr
     // As at least the metadata of a cluster does that is not heard.
     let is_cut_off = !has_controller && counts(&stats, "partitions_without_leader");
     Ok(is_cut_off.then_some("hears no majority of its cluster"))
+}
+
+/// Reads `in_sync`. Other parameters are ignored, as load balancers may add their own.
+fn wants_in_sync(uri: &Uri) -> Result<bool, Problem> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    let mut pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    match pairs.rfind(|(name, _)| *name == "in_sync") {
+        None | Some((_, "false")) => Ok(false),
+        Some((_, "true")) => Ok(true),
+        Some((_, other)) => Err(Problem::invalid(format!("in_sync is true or false, not {other:?}"))),
+    }
+}
+
+/// Why no node may be stopped now.
+fn find_rollout_obstacle(stats: &StatsResponse) -> Option<String> {
+    let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+    let nodes: BTreeSet<_> = counters.filter_map(rollout::node_of).collect();
+    let nodes: Vec<String> = nodes.iter().map(|node| format!("node {node}")).collect();
+    (!nodes.is_empty()).then(|| {
+        format!(
+            "stop no node yet: a node is down, or replicas are not in sync; see `ringmain cluster health` of {}",
+            nodes.join(", ")
+        )
+    })
 }
 
 fn counts(stats: &StatsResponse, name: &str) -> bool {

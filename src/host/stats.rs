@@ -17,6 +17,7 @@ use super::reply::{Form, Reply};
 use super::requester::Requester;
 use super::requests::Waiting;
 use crate::cluster::behind::counter_of;
+use crate::cluster::rollout;
 
 /// A question about several shards, on its way through them.
 #[derive(Debug)]
@@ -219,7 +220,8 @@ impl ShardHost {
         totals
     }
 
-    fn counters(&self) -> Vec<Counter> {
+    /// This shard's counters, as `cluster info` and `cluster health` get them.
+    pub fn counters(&self) -> Vec<Counter> {
         let PartitionTotals { partitions, damaged, segments, segment_bytes } = self.partition_totals();
         let StoreCounters {
             batches,
@@ -322,6 +324,7 @@ impl ShardHost {
             .chain(self.seat_counters())
             .chain(self.nodes_behind().into_iter().map(counter_of))
             .chain(self.level_held_back())
+            .chain(rollout::counters(self))
             .collect()
     }
 }

@@ -4,6 +4,7 @@ use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, Stages
 
 use super::exposition::{Exposition, Kind, label};
 use crate::cluster::behind::of_counter;
+use crate::cluster::rollout;
 use crate::metadata::level::HELD_BACK;
 
 /// The broker's names of its numbers, theirs as metrics, and what they are. Prometheus has milliseconds in seconds.
@@ -248,7 +249,9 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
 
 /// Whether only the name of a number says which node it is about: no series can be made of such.
 fn names_a_node(counter: &Counter) -> bool {
-    of_counter(counter).is_some() || counter.name.starts_with(HELD_BACK)
+    of_counter(counter).is_some()
+        || rollout::node_of(counter).is_some()
+        || counter.name.starts_with(HELD_BACK)
 }
 
 /// Latencies of produce requests: whole ones by shard, their stages over all shards.

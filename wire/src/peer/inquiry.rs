@@ -46,3 +46,10 @@ pub struct Clock {
     /// The time by which the sender dates records.
     pub wall: TimestampMs,
 }
+
+/// Body of [`Kind::SyncReport`](super::Kind::SyncReport). Every shard sends one each second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct SyncReport {
+    /// The sender's replicas have caught up and vote, and so do all replicas of the partitions that it leads.
+    pub is_in_sync: bool,
+}

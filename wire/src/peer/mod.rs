@@ -43,7 +43,7 @@ pub use self::copies::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition}
 pub use self::founding::Standing;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
-pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas};
+pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas, SyncReport};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
@@ -199,6 +199,8 @@ pub enum Kind {
     HeatTold = KINDS_FROM + 42,
     /// How much the receiver may send on for the sender's hot partitions: [`PaceTold`].
     PaceTold = KINDS_FROM + 43,
+    /// Whether the sender's partitions are in sync: [`SyncReport`].
+    SyncReport = KINDS_FROM + 44,
 }
 
 impl Kind {
@@ -248,6 +250,7 @@ impl Kind {
         Self::AskHeat,
         Self::HeatTold,
         Self::PaceTold,
+        Self::SyncReport,
     ];
 
     /// The wire form.
@@ -290,6 +293,7 @@ impl Kind {
             Self::DecideQuota => QUOTAS_VERSION,
             Self::AskHeat | Self::HeatTold => HEAT_VERSION,
             Self::PaceTold => PACE_VERSION,
+            Self::SyncReport => SAFEGUARDS_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site
