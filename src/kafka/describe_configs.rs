@@ -195,6 +195,11 @@ impl ShardHost {
             // By this programs tell which broker it is: all else is as Kafka has it.
             ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
             ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
+            (
+                "transaction.max.timeout.ms",
+                Kind::Int,
+                self.transactions.timeout_max.as_millis().to_string().into(),
+            ),
         ];
         settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));
         settings

@@ -17,6 +17,7 @@ mod transaction;
 
 pub(crate) mod host;
 
+use core::time::Duration;
 use std::sync::Arc;
 
 pub use host::{Errand, Sender, TransactionPost};
@@ -27,6 +28,9 @@ type Name = Arc<str>;
 
 /// The internal topic that transactional ids are kept in.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// The longest timeout that a producer may ask for unless the broker is configured otherwise: Kafka's `transaction.max.timeout.ms`.
+pub(crate) const TIMEOUT_MAX_DEFAULT: Duration = Duration::from_secs(15 * 60);
 
 /// Which of the topic's `partitions` keeps a transactional id, as Kafka has it: by the hash of a Java string.
 ///

@@ -8,8 +8,6 @@ use ringmain_wire::peer::TransactionWish as Wish;
 
 use super::transaction::{State, Transaction};
 
-/// The longest time-out (`transaction.max.timeout.ms`).
-const TIMEOUT_MS_MAX: u32 = 15 * 60 * 1_000;
 /// Partitions of one transaction: all of them stand in each of its records.
 pub(super) const PARTITIONS_MAX: usize = 50_000;
 /// And its topics: with the longest names a record stays below 1 MiB. One that the log never takes would block its id.
@@ -41,9 +39,6 @@ pub(super) fn judge(
     new_id: NewId<'_>,
 ) -> Result<Verdict, Code> {
     match (wish, known) {
-        (&Wish::Init { timeout_ms, .. }, _) if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) => {
-            Err(Code::InvalidTimeout)
-        }
         (&Wish::Init { timeout_ms, held }, _) => init(known, timeout_ms, held, now, new_id),
         (Wish::Abort | Wish::Describe, None) => Err(Code::UnknownId),
         (Wish::Enrol { .. } | Wish::End { .. }, None) => Err(Code::UnknownProducer),

@@ -239,7 +239,6 @@ fn who_takes_an_id_over_aborts_and_fences_whoever_had_it() {
     }
     let goes_on = Wish::Init { timeout_ms: 10_000, held: Some(holder) };
     assert_eq!([world.holder(goes_on.clone()), world.holder(goes_on)], [next(holder); 2]);
-    assert_eq!(world.refusal(Wish::Init { timeout_ms: 900_001, held: None }), Code::InvalidTimeout);
 }
 
 #[test]

@@ -354,3 +354,28 @@ fn a_transactional_id_takes_permission() {
         ID_DENIED
     );
 }
+
+#[test]
+fn the_longest_timeout_is_a_setting_and_is_honoured() {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    let mut producer = Producer::new(false);
+    let init = |producer: &mut Producer, transaction_timeout_ms| {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(ID),
+            transaction_timeout_ms,
+            ..Default::default()
+        };
+        let response: InitProducerIdResponse = producer.ask(5, &request).read();
+        (producer.id, producer.epoch) = (response.producer_id, response.producer_epoch);
+        response.error_code
+    };
+    let refused = KafkaError::InvalidTransactionTimeout;
+    assert_eq!([0, 900_000, 900_001].map(|ms| init(&mut producer, ms)), [refused, FINE, refused]);
+    (0..3).for_each(|shard| producer.client.node.shard_mut(shard).transactions.timeout_max = HOUR);
+    assert_eq!([3_600_001, 3_600_000].map(|ms| init(&mut producer, ms)), [refused, FINE]);
+    assert_eq!(producer.add(vec![0]), [FINE]);
+    producer.client.node.pass(HOUR / 2);
+    assert_eq!(producer.add(vec![1]), [FINE], "it is still open");
+    producer.client.node.pass(HOUR);
+    assert_ne!(producer.add(vec![2]), [FINE], "it has timed out");
+}

@@ -14,6 +14,7 @@ mod routing;
 mod seat;
 mod topic;
 
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
@@ -32,6 +33,7 @@ use self::refusals::Refusal;
 pub use self::routing::TransactionPost;
 use self::seat::{Seat, SeatId};
 use self::topic::TopicCreation;
+use super::TIMEOUT_MAX_DEFAULT;
 use super::coordinator::Delivery;
 use crate::cluster::certainty::Uncertain;
 use crate::host::ShardHost;
@@ -114,6 +116,8 @@ pub(crate) struct Transactions {
     refusals: Uncertain<Refusal>,
     topic: TopicCreation,
     is_closing: bool,
+    /// The longest timeout that the coordinators of this shard grant.
+    pub(crate) timeout_max: Duration,
 }
 
 impl Transactions {
@@ -130,6 +134,7 @@ impl Transactions {
             refusals: Uncertain::default(),
             topic: TopicCreation::default(),
             is_closing: false,
+            timeout_max: TIMEOUT_MAX_DEFAULT,
         }
     }
 

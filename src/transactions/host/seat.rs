@@ -9,7 +9,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchHeader, Batches};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionWish as Wish;
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::{InStore, Origin, Task, Transactions};
 use crate::host::ShardHost;
@@ -179,9 +179,11 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let number = self.transactions.wait(origin);
-        match self.serving_seat(now, partition, effects) {
-            Ok(coordinator) => coordinator.handle(now, number, id, wish),
-            Err(code) => self.transactions.answer_number(number, code),
+        let refusal = refuse_timeout(&wish, self.transactions.timeout_max);
+        match (self.serving_seat(now, partition, effects), refusal) {
+            (Ok(coordinator), None) => coordinator.handle(now, number, id, wish),
+            (Ok(_), Some(refusal)) => self.transactions.answer_number(number, refusal),
+            (Err(code), _) => self.transactions.answer_number(number, code),
         }
     }
 
@@ -276,4 +278,16 @@ impl ShardHost {
         seat.handle_read(now, found);
         true
     }
+}
+
+/// The response to a producer that asks for a timeout of zero, or above `timeout_max`.
+fn refuse_timeout(wish: &Wish, timeout_max: Duration) -> Option<Answer> {
+    let &Wish::Init { timeout_ms, .. } = wish else { return None };
+    let ms_max = timeout_max.as_millis();
+    (!(1..=ms_max).contains(&timeout_ms.into())).then(|| {
+        let problem = format!(
+            "the timeout of a transaction is from 1 to {ms_max} ms, not {timeout_ms} ms; to allow more, raise transaction.timeout_max on every node"
+        );
+        Answer::Refused(Code::InvalidTimeout, Some(problem))
+    })
 }

@@ -150,7 +150,7 @@ codes! {
     InvalidRequest = 42, "the request is not valid";
     InvalidState = 48, "the transaction is in no state for that";
     UnknownProducer = 49, "the transactional id has expired, or belongs to another producer";
-    InvalidTimeout = 50, "the time-out of a transaction is from 1 ms to 15 minutes";
+    InvalidTimeout = 50, "the timeout of the transaction is zero, or above the broker's transaction.timeout_max";
     Busy = 51, "the transaction before has not ended in all its partitions; try again";
     OutdatedCoordinator = 52, "a later coordinator has spoken";
     BatchRefused = 87, "the partition does not take the batch";

@@ -53,7 +53,7 @@ enum Standing {
 
 impl Client {
     /// Takes a transactional id over: whoever had it is fenced, and what that one has left open is aborted. A transaction that is open
-    /// for longer than `timeout`, 15 minutes at most, is aborted by the broker.
+    /// for longer than `timeout` is aborted by the broker, which allows 15 minutes unless its `transaction.timeout_max` is set.
     ///
     /// Of `config`, `acks` and `idempotent` have no effect. Every request is tried again for its `delivery_timeout`.
     ///
