@@ -3,7 +3,7 @@
 use ringmain_wire::native::quotas::QuotaEntry;
 
 use super::answers;
-use crate::access::quotas::{Key, Subject};
+use crate::access::quotas::{Key, REQUEST_PERCENTAGE, Subject};
 
 /// Stands for each user, client or address that has no quota of its own.
 pub(crate) const DEFAULT: &str = "*";
@@ -30,6 +30,9 @@ answers! {
         controller_mutation_rate: Option<f64>,
         /// New connections.
         connection_creation_rate: Option<u64>,
+        /// Kafka's quota on thread time, which is stored and limits nobody. Left out if there is none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        request_percentage: Option<f64>,
     }
 }
 
@@ -45,23 +48,23 @@ impl QuotaDocument {
             let part = entry.entity.iter().find(|part| part.kind == subject.word())?;
             Some(part.name.as_deref().unwrap_or(DEFAULT).to_owned())
         };
-        let rate = |key: Key| {
-            entry.limits.iter().find(|limit| limit.key == key.word())?.rate_bits.map(f64::from_bits)
-        };
+        let rate =
+            |key: &str| entry.limits.iter().find(|limit| limit.key == key)?.rate_bits.map(f64::from_bits);
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
             reason = "whole, positive and at most 2^63"
         )]
-        let whole = |key| rate(key).map(|rate| rate as u64);
+        let whole = |key: Key| rate(key.word()).map(|rate| rate as u64);
         Self {
             user: name(Subject::User),
             client_id: name(Subject::Client),
             ip: name(Subject::Address),
             producer_byte_rate: whole(Key::Produce),
             consumer_byte_rate: whole(Key::Consume),
-            controller_mutation_rate: rate(Key::Mutations),
+            controller_mutation_rate: rate(Key::Mutations.word()),
             connection_creation_rate: whole(Key::Connections),
+            request_percentage: rate(REQUEST_PERCENTAGE),
         }
     }
 }

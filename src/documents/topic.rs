@@ -8,7 +8,7 @@ use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
 
 use super::answers;
-use crate::metadata::config::SettingsInForce;
+use crate::metadata::config::{self, IN_SYNC_MIN, SettingsInForce};
 
 /// First and next offset of each partition that was asked, or why they are not known.
 pub(crate) type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
@@ -45,6 +45,9 @@ answers! {
         configs: BTreeMap<String, String>,
         /// All settings, with the values in force.
         values: BTreeMap<String, String>,
+        /// Settings whose effect is not the one that they have in Kafka, each with what happens instead. Left out if there are none.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        differences: BTreeMap<String, String>,
         /// What it takes on the disks of the node that answers; null where nobody asked.
         bytes_on_disk: Option<u64>,
     }
@@ -86,6 +89,20 @@ answers! {
 /// What an acknowledgement means.
 pub(crate) fn durability(topic: &TopicDescription) -> String {
     settings(topic).durability(topic.replication_factor > 1)
+}
+
+fn differences(topic: &TopicDescription) -> BTreeMap<String, String> {
+    let set = topic.configs.iter();
+    let differing =
+        set.filter_map(|entry| Some((entry.key.clone(), config::difference(&entry.key, &entry.value)?)));
+    let replicas = topic.replication_factor;
+    let unreachable = (settings(topic).min_insync_replicas > replicas.into()).then(|| {
+        (
+            IN_SYNC_MIN.to_owned(),
+            format!("records with acks=all are refused while the replication factor is {replicas}"),
+        )
+    });
+    differing.chain(unreachable).collect()
 }
 
 fn number_of(leader: NodeId) -> Option<u32> {
@@ -151,6 +168,7 @@ impl TopicDocument {
             partitions: topic.partitions.iter().map(partition).collect(),
             configs: topic.configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect(),
             values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
+            differences: differences(topic),
             bytes_on_disk: None,
         }
     }
@@ -178,6 +196,13 @@ impl TopicDocument {
             }
         }
         self
+    }
+
+    /// One line for each setting whose effect differs from Kafka's.
+    pub(crate) fn difference_lines(&self) -> impl Iterator<Item = String> {
+        let line =
+            |(key, value): (&String, &String)| Some(format!("{key}={value}: {}", self.differences.get(key)?));
+        self.configs.iter().filter_map(line)
     }
 
     /// The answer to a change, for which nobody asks the partitions.

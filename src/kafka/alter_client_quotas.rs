@@ -39,7 +39,7 @@ impl ShardHost {
         let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), BTreeSet::new());
         for entry in &request.entries {
             let refused = match wanted(entry) {
-                Ok(alter) if !seen.insert(alter.entity.clone()) => {
+                Ok(alter) if !seen.insert(alter.owner()) => {
                     Some(format!("Ignoring duplicate entity {}", alter.entity))
                 }
                 Ok(_) if request.validate_only => None,

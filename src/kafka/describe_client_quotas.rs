@@ -11,7 +11,7 @@ use ringmain_wire::kafka::describe_client_quotas::{
 
 use super::errors::Refused;
 use super::{Asked, Closing};
-use crate::access::quotas::{Entity, Key, Limits, Name, Rate, Subject};
+use crate::access::quotas::{Entity, Name, Quotas, Rate, Subject};
 use crate::groups::Allowance;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -116,14 +116,14 @@ impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
-            let Some((entity, limits)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
+            let Some((entity, _)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
                 let entries = Some(core::mem::take(&mut self.entries));
                 return Some(
                     self.form.encode_long(&DescribeClientQuotasResponse { entries, ..Default::default() }),
                 );
             };
             if self.filter.takes(entity) {
-                self.entries.push(described(entity, limits));
+                self.entries.push(described(entity, host.catalog.quotas()));
             }
             self.last = Some(entity.clone());
         }
@@ -135,11 +135,14 @@ impl LongAnswer for Told {
     }
 }
 
-fn described(entity: &Entity, limits: &Limits) -> EntryData<'static> {
+fn described(entity: &Entity, quotas: &Quotas) -> EntryData<'static> {
     let part = |(subject, name): (Subject, &Name)| EntityData {
         entity_type: subject.word().into(),
         entity_name: name.text().map(|name| name.to_owned().into()),
     };
-    let value = |(key, rate): (&Key, &Rate)| ValueData { key: key.word().into(), value: rate.get() };
-    EntryData { entity: entity.parts().map(part).collect(), values: limits.iter().map(value).collect() }
+    let value = |(key, rate): (&'static str, Rate)| ValueData { key: key.into(), value: rate.get() };
+    EntryData {
+        entity: entity.parts().map(part).collect(),
+        values: quotas.values(entity).map(value).collect(),
+    }
 }

@@ -108,16 +108,55 @@ mod tests {
         let with_unclean = format!("{both} {UNCLEAN}=false");
         assert_eq!(alter(TOPIC, "orders", &[(UNCLEAN, 0, Some("false"))], false), done(&with_unclean));
         let outcome = alter(TOPIC, "orders", &[(UNCLEAN, 0, Some("true"))], false);
-        assert_eq!(outcome, refused(KafkaError::InvalidConfig, &with_unclean));
+        assert_eq!(outcome, done(&format!("{both} {UNCLEAN}=true")));
         assert_eq!(alter(TOPIC, "orders", &[(UNCLEAN, 1, None)], false), done(both));
         assert_eq!(
             alter(TOPIC, "orders", &[("cleanup.policy", 2, Some("delete"))], false).0,
             KafkaError::None
         );
+        let outcome = alter(TOPIC, "orders", &[("cleanup.policy", 3, Some("delete"))], false);
+        assert_eq!(outcome, done(&format!("cleanup.policy= {both}")));
         let unset = [("retention.ms", 1, None), ("cleanup.policy", 1, None)];
         assert_eq!(alter(TOPIC, "orders", &unset, false), done("segment.ms=6"));
         assert_eq!(alter(TOPIC, "none", &unset, false).0, KafkaError::UnknownTopicOrPartition);
         assert_eq!(alter(BROKER, "1", &unset, false).0, KafkaError::InvalidRequest);
+    }
+
+    #[test]
+    fn a_setting_with_another_effect_is_shown_as_it_was_set_and_says_so() {
+        let mut client = Client::new(1);
+        client.create("orders", 1);
+        let set = [
+            ("compression.type", "lz4"),
+            ("max.message.bytes", "104857600"),
+            ("internal.segment.bytes", "9"),
+        ];
+        let configs =
+            set.map(|(name, value)| AlterableConfig { name, config_operation: 0, value: Some(value) }).into();
+        let resources = vec![AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs }];
+        let answer = client.ask(&IncrementalAlterConfigsRequest { resources, validate_only: false });
+        assert_eq!(
+            answer.read::<IncrementalAlterConfigsResponse<'_>>().responses[0].error_code,
+            KafkaError::None
+        );
+        let resources = vec![DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: "orders",
+            configuration_keys: None,
+        }];
+        let answer = client.ask(&DescribeConfigsRequest {
+            resources,
+            include_documentation: true,
+            ..Default::default()
+        });
+        let response: DescribeConfigsResponse<'_> = answer.read();
+        let differing = response.results[0]
+            .configs
+            .iter()
+            .filter(|config| config.documentation.as_deref().unwrap().contains("In Ringmain"));
+        let shown: Vec<_> =
+            differing.map(|config| (&*config.name, config.value.as_deref().unwrap())).collect();
+        assert_eq!(shown, set);
     }
 
     /// Changes a setting of a group.

@@ -199,11 +199,11 @@ fn quotas_are_changed_one_by_one_and_described_by_filters() {
         }
     };
     let (done, invalid) = (ErrorCode::None, ErrorCode::InvalidRequest);
-    for (validate_only, made) in [(true, 0), (false, 3)] {
+    for (validate_only, made) in [(true, 0), (false, 4)] {
         let answer = client.ask(&AlterClientQuotasRequest { entries: entries.clone(), validate_only });
         let response: AlterClientQuotasResponse<'_> = answer.read();
         let codes: Vec<_> = response.entries.iter().map(|entry| entry.error_code).collect();
-        assert_eq!(codes, [done, invalid, done, invalid, done]);
+        assert_eq!(codes, [done, done, done, invalid, done]);
         assert_eq!(count(&mut client, false, &[]), Ok(made));
     }
     assert_eq!(count(&mut client, false, &[("user", 0, Some("ann"))]), Ok(2));

@@ -9,7 +9,7 @@ use ringmain_wire::peer::ListChange;
 
 use super::describe_configs::{BROKER, GROUP, TOPIC, thing_of};
 use super::errors::{Refused, code_of_decision};
-use super::settings_told::{DescribedSetting, Kind, default_of, of_topic, read_value};
+use super::settings_told::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
 use super::throttles;
 use crate::access::permissions::Resource;
 use crate::groups::OFFSETS_TOPIC;
@@ -160,12 +160,13 @@ impl Wanted<'_> {
         let (mut set, mut unset, mut lists) = (Vec::new(), Vec::new(), Vec::new());
         for &(key, change) in &self.changes {
             let known = told.iter().find(|told| told.key == key);
+            let exists = known.is_some() || is_known(key);
             match change {
-                Change::Set(value) if known.is_some() => {
+                Change::Set(value) if exists => {
                     let value = read_value(key, value)?.into_owned();
                     set.push(ConfigEntry { key: key.to_owned(), value });
                 }
-                Change::Unset if known.is_some() => unset.push(key.to_owned()),
+                Change::Unset if exists => unset.push(key.to_owned()),
                 Change::Append(values) => lists.push(change_list(known, key, values, true)?),
                 Change::Subtract(values) => lists.push(change_list(known, key, values, false)?),
                 _ => {

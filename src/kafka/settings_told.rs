@@ -10,6 +10,7 @@ use ringmain_wire::kafka::describe_configs::{DescribeConfigsResourceResult, Desc
 
 use super::errors::Refused;
 use crate::groups::GroupSettings;
+use crate::metadata::config::{self, INTERNAL_SEGMENT_BYTES};
 use crate::metadata::group_settings::GroupSetting;
 
 /// Longest value that a message repeats.
@@ -139,6 +140,7 @@ const TOPIC_SETTINGS: &[Known] = &[
     known("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807", Some("log.message.timestamp.before.max.ms"), "How far behind the broker's clock records may be."),
     known("segment.ms", Kind::Long, "604800000", None, "Age at which a segment is closed."),
     known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Largest index."),
+    known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
 impl Known {
@@ -189,17 +191,17 @@ pub(super) fn default_of(key: &str) -> &'static str {
 /// The value of a topic's setting, as it is kept and told: Kafka takes it with spaces around it, and numbers with a plus sign. One of the
 /// wrong type is refused in Kafka's words, which its tools print. What else is wrong with one, the controller says.
 pub(super) fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, Refused> {
-    let trimmed = trim(value);
+    let normalized = config::normalized(key, value);
     let known = TOPIC_SETTINGS.iter().find(|known| known.key == key);
     // A long one is not repeated.
-    let Some(known) = known.filter(|_| trimmed.len() <= VALUE_BYTES_TOLD_MAX) else {
-        return Ok(trimmed.into());
+    let Some(known) = known.filter(|_| normalized.len() <= VALUE_BYTES_TOLD_MAX) else {
+        return Ok(normalized);
     };
-    if let Some(problem) = known.kind.problem(trimmed) {
+    if let Some(problem) = known.kind.problem(&normalized) {
         let message = format!("Invalid value {value} for configuration {key}: {problem}");
         return Err(Refused::new(KafkaError::InvalidConfig, message));
     }
-    Ok(known.kind.plain(value))
+    Ok(normalized)
 }
 
 /// Without what Java takes for white space.
@@ -209,7 +211,11 @@ fn trim(value: &str) -> &str {
 
 /// All settings of a topic that has set `configs`.
 pub(super) fn of_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
-    let known = TOPIC_SETTINGS.iter().map(|known| known.tell(configs.get(known.key).map(String::as_str)));
+    let is_listed = |known: &&Known| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
+    let known = TOPIC_SETTINGS
+        .iter()
+        .filter(is_listed)
+        .map(|known| known.tell(configs.get(known.key).map(String::as_str)));
     // Those of another version.
     let foreign = configs.iter().filter(|(key, _)| !is_known(key)).map(|(key, value)| DescribedSetting {
         key: key.into(),
@@ -280,6 +286,11 @@ impl<'a> DescribedSetting<'a> {
     pub(super) fn described(self, synonyms: bool, about: bool) -> DescribeConfigsResourceResult<'a> {
         let synonym =
             |(name, value, source)| DescribeConfigsSynonym { name, value: Some(value), source: source as i8 };
+        let documentation = about.then(|| {
+            let difference = config::difference(&self.key, &self.value);
+            difference
+                .map_or(self.about.into(), |words| format!("{} In Ringmain, {words}.", self.about).into())
+        });
         DescribeConfigsResourceResult {
             name: self.key,
             value: Some(self.value),
@@ -288,7 +299,7 @@ impl<'a> DescribedSetting<'a> {
             is_sensitive: false,
             synonyms: if synonyms { self.synonyms.into_iter().map(synonym).collect() } else { Vec::new() },
             config_type: self.kind as i8,
-            documentation: about.then(|| self.about.into()),
+            documentation,
         }
     }
 
@@ -308,11 +319,12 @@ mod tests {
     use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
-    use crate::metadata::config::{self, SettingsInForce};
+    use crate::metadata::config::SettingsInForce;
 
     #[test]
     fn the_defaults_told_are_those_in_force() {
-        for known in TOPIC_SETTINGS {
+        for known in TOPIC_SETTINGS.iter().filter(|known| known.key != INTERNAL_SEGMENT_BYTES) {
+            assert_eq!(config::difference(known.key, known.default), None, "{}", known.key);
             let entry = ConfigEntry { key: known.key.to_owned(), value: known.default.to_owned() };
             assert_eq!(config::check(&entry), Ok(()), "it can be set as it is");
             let configs = BTreeMap::from([(entry.key, entry.value)]);
@@ -349,7 +361,7 @@ mod tests {
             ("retention.bytes".to_owned(), "5".to_owned()),
         ]);
         let told = of_topic(&configs);
-        assert_eq!(told.len(), TOPIC_SETTINGS.len() + 1);
+        assert_eq!(told.len(), TOPIC_SETTINGS.len(), "one more of another version, and not the internal one");
         let of = |key: &str| told.iter().find(|told| told.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);
         assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5"), 1));

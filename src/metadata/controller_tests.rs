@@ -204,56 +204,47 @@ fn who_wants_more_replicas_than_there_are_nodes_is_told_how_many_there_are() {
 }
 
 #[test]
-fn more_copies_in_sync_than_a_topic_has_are_refused_in_a_cluster_and_taken_by_a_node_that_is_alone() {
-    let refused = |nodes: u16, command: Command| {
+fn settings_are_logged_so_that_every_node_reads_them_right() {
+    let logged = |level: Level, is_new: bool, key: &str, value: &str| {
         let mut catalog = Catalog::default();
-        let entry = ConfigEntry { key: "min.insync.replicas".to_owned(), value: "9".to_owned() };
-        if nodes > 1 {
-            let members = (1..=u32::from(nodes)).map(|node| ReplicaId { node: NodeId(node), copy: 1 });
-            catalog.apply(&Change::Members {
-                cluster: [1; 16],
-                founder: NodeId(1),
-                members: members.collect(),
-            });
-        }
-        // An earlier release has taken it.
+        let members = (1..=3).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
+        catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        let (id, name) = (TopicId([1; 16]), "before".to_owned());
         catalog.apply(&Change::CreateTopic {
-            id: TopicId([1; 16]),
-            name: "before".to_owned(),
+            id,
+            name: name.clone(),
             partitions: 1,
-            replication_factor: nodes,
-            configs: vec![entry],
+            replication_factor: 3,
+            configs: Vec::new(),
         });
+        let set = vec![ConfigEntry { key: key.to_owned(), value: value.to_owned() }];
+        let command = if is_new {
+            Command::Create(CreateTopic {
+                name: "payments".to_owned(),
+                partitions: 1,
+                configs: set,
+                ..CreateTopic::default()
+            })
+        } else {
+            Command::Alter(AlterTopic { name, set, ..AlterTopic::default() })
+        };
         let mut controller = Controller::new(1);
-        controller.handle_command(ORIGIN, command);
-        match controller.poll(&catalog) {
-            Some(Step::Answer(ORIGIN, Err(refusal))) => Some((refusal.reason, refusal.message)),
-            _ => None,
-        }
+        controller.handle_level(level);
+        let change = controller.decide(&catalog, command).ok()?.1?;
+        assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+        let (Change::CreateTopic { configs, .. } | Change::AlterTopic { configs, .. }) = &change else {
+            panic!("{change:?}")
+        };
+        Some(configs[0].value.clone())
     };
-    let set = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
-    let create = |value: &str| {
-        let configs = vec![set("min.insync.replicas", value)];
-        Command::Create(CreateTopic {
-            name: "payments".to_owned(),
-            partitions: 1,
-            configs,
-            ..CreateTopic::default()
-        })
-    };
-    let alter = |set: Vec<ConfigEntry>| {
-        Command::Alter(AlterTopic { name: "before".to_owned(), set, ..AlterTopic::default() })
-    };
-    let four = || vec![set("min.insync.replicas", "4")];
-    for command in [create("4"), alter(four())] {
-        let (code, message) = refused(3, command).unwrap();
-        assert_eq!(code, Reason::InvalidConfig);
-        assert_eq!(message, "min.insync.replicas=4 needs as many copies, and the topic has 3; use 3 at most");
+    for is_new in [true, false] {
+        let upgrading = |key, value| logged(Level::TRANSACTIONS, is_new, key, value);
+        assert_eq!(upgrading("min.insync.replicas", "4").as_deref(), Some("4"));
+        assert_eq!(upgrading("compression.type", "lz4").as_deref(), Some("lz4"));
+        assert_eq!(upgrading("retention.ms", " -01").as_deref(), Some("-1"));
+        assert_eq!(upgrading("cleanup.policy", " "), None, "an older node would delete records");
+        assert_eq!(logged(Level::SAFEGUARDS, is_new, "cleanup.policy", " ").as_deref(), Some(""));
     }
-    assert_eq!(refused(3, create("3")), None);
-    let as_before = vec![set("min.insync.replicas", "9"), set("retention.ms", "1000")];
-    assert_eq!(refused(3, alter(as_before)), None, "other settings can be changed");
-    assert_eq!((refused(1, create("2")), refused(1, alter(four()))), (None, None));
 }
 
 #[test]

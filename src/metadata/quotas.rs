@@ -22,11 +22,16 @@ pub(super) fn alter(
     if level < Level::QUOTAS {
         return Err(too_early());
     }
-    let known = catalog.quotas().get(&request.entity);
+    let known = catalog.quotas().get(&request.owner());
     // Whoever has not heard that it was done asks once more.
-    request.limits.retain(|key, rate| known.and_then(|limits| limits.get(key)) != rate.as_ref());
-    if request.limits.is_empty() {
+    request.retain_changes(catalog.quotas());
+    if request.values().next().is_none() {
         return Ok((Decided::Valid, None));
+    }
+    if request.names_percentage() && level < Level::SAFEGUARDS {
+        let message = "request_percentage can be set once every node of the cluster runs this release; `ringmain cluster info` names \
+                       those that do not";
+        return Err(Refusal { reason: Reason::Unsupported, message: message.to_owned() });
     }
     if known.is_none() && catalog.quotas().count() >= ENTITIES_MAX {
         let message = format!(
@@ -55,5 +60,17 @@ mod tests {
         });
         assert_eq!(counts, [None, Some(1), None, Some(1), Some(0), None]);
         assert_eq!(catalog.level(), Level::QUOTAS);
+    }
+
+    #[test]
+    fn a_request_percentage_is_not_logged_while_a_node_could_not_read_it() {
+        let mut catalog = Catalog::default();
+        let request = |value| change("user=ann", "request_percentage", value).unwrap();
+        assert!(alter(&catalog, request(Some(50.0)), Level::TRANSACTIONS).is_err());
+        assert_eq!(alter(&catalog, request(None), Level::TRANSACTIONS).unwrap().1, None);
+        let change = alter(&catalog, request(Some(50.0)), Level::SAFEGUARDS).unwrap().1.unwrap();
+        assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+        catalog.apply(&change);
+        assert_eq!(alter(&catalog, request(Some(50.0)), Level::SAFEGUARDS).unwrap().1, None);
     }
 }

@@ -61,9 +61,9 @@ fn words_of_permissions(alter: &AlterAcls) -> String {
 }
 
 fn words_of_quotas(alter: &AlterQuota) -> String {
-    let limits = alter.limits.iter().map(|(key, rate)| match rate {
-        Some(rate) => format!("{}={rate}", key.word()),
-        None => format!("removed {}", key.word()),
+    let limits = alter.values().map(|(key, rate)| match rate {
+        Some(rate) => format!("{key}={rate}"),
+        None => format!("removed {key}"),
     });
     format!("quotas of {}: {}", alter.entity, limits.collect::<Vec<_>>().join(", "))
 }

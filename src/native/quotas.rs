@@ -54,11 +54,12 @@ impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
-            let Some((entity, limits)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
+            let Some((entity, _)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
                 let quotas = core::mem::take(&mut self.quotas);
                 return Some(vec![Segment::made(self.form.encode(&QuotasResponse { quotas }))]);
             };
-            self.quotas.push(entry(entity, limits.iter().map(|(&key, &rate)| (key, Some(rate)))));
+            let values = host.catalog.quotas().values(entity);
+            self.quotas.push(entry(entity, values.map(|(key, rate)| (key, Some(rate)))));
             self.last = Some(entity.clone());
         }
         None

@@ -5,6 +5,8 @@ use core::net::IpAddr;
 
 use ringmain_wire::native::quotas::QuotaSubject;
 
+use super::Rate;
+
 /// Longest name in one, in bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 1_024;
 
@@ -68,7 +70,14 @@ pub struct Entity {
     pub(super) address: Option<Name>,
     pub(super) user: Option<Name>,
     pub(super) client: Option<Name>,
+    /// Only in the entity of an [`AlterQuota`](super::AlterQuota): what becomes of `request_percentage`. It is kept here because that
+    /// struct and [`Key`](super::Key) are exhaustive in the public API.
+    pub(super) request_percentage: Option<Percentage>,
 }
+
+/// A change of `request_percentage`: its new value, or none to remove it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Percentage(pub(super) Option<Rate>);
 
 impl Entity {
     /// The one that has these kinds and names.

@@ -15,8 +15,8 @@ pub enum Key {
     Connections,
 }
 
-/// Kafka's share of the time of its threads. A shard does the work of all its clients together, and knows no such share.
-pub(super) const THREAD_TIME: &str = "request_percentage";
+/// Kafka's quota on the time of its threads. It is stored and shown, and limits nobody: a shard does the work of all its clients together.
+pub(crate) const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl Key {
     /// All of them.
@@ -44,7 +44,7 @@ impl Key {
 }
 
 /// So much a second: a finite number above 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rate(u64);
 
 impl Rate {
@@ -53,18 +53,28 @@ impl Rate {
     /// # Errors
     /// Why it cannot, in Kafka's words.
     pub fn new(key: Key, value: f64) -> Result<Self, String> {
-        let word = key.word();
         let (most, kind) = match key {
             Key::Produce | Key::Consume => (2_f64.powi(63), "a LONG"),
             Key::Mutations => (f64::MAX, "a DOUBLE"),
             Key::Connections => (f64::from(i32::MAX), "an INT"),
         };
+        let rate = Self::within(key.word(), value, most, kind)?;
+        if key != Key::Mutations && value.fract() > 0.0 {
+            return Err(format!("{} cannot be a fractional value.", key.word()));
+        }
+        Ok(rate)
+    }
+
+    /// A value of [`REQUEST_PERCENTAGE`].
+    pub(super) fn percentage(value: f64) -> Result<Self, String> {
+        Self::within(REQUEST_PERCENTAGE, value, f64::MAX, "a DOUBLE")
+    }
+
+    fn within(word: &str, value: f64, most: f64, kind: &str) -> Result<Self, String> {
         if value.is_nan() || value <= 0.0 {
             Err(format!("Quota {word} must be greater than 0"))
         } else if value > most {
             Err(format!("Proposed value for {word} is too large for {kind}."))
-        } else if key != Key::Mutations && value.fract() > 0.0 {
-            Err(format!("{word} cannot be a fractional value."))
         } else {
             Ok(Self(value.to_bits()))
         }

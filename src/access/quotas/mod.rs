@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit};
 
+use self::entity::Percentage;
 pub use self::entity::{Entity, Name, Subject};
-use self::limit::THREAD_TIME;
+pub(crate) use self::limit::REQUEST_PERCENTAGE;
 pub use self::limit::{Key, Rate};
 
 /// Entities that may have quotas.
@@ -37,7 +38,7 @@ impl AlterQuota {
     /// # Errors
     /// Why it cannot be, in Kafka's words where it has some.
     pub fn new<'a>(
-        entity: Entity,
+        mut entity: Entity,
         values: impl IntoIterator<Item = (&'a str, Option<f64>)>,
     ) -> Result<Self, String> {
         let is_address = entity.address.is_some();
@@ -50,14 +51,14 @@ impl AlterQuota {
                         return Err(format!("Duplicate quota key {word}"));
                     }
                 }
+                (None, _) if word == REQUEST_PERCENTAGE && !is_address => {
+                    let change = Percentage(value.map(Rate::percentage).transpose()?);
+                    if entity.request_percentage.replace(change).is_some() {
+                        return Err(format!("Duplicate quota key {word}"));
+                    }
+                }
                 // What cannot be there is gone already.
                 (None, None) => {}
-                (None, Some(_)) if word == THREAD_TIME && !is_address => {
-                    return Err(format!(
-                        "{THREAD_TIME} is not supported: this broker does not measure the time that each client takes; limit \
-                         producer_byte_rate and consumer_byte_rate instead"
-                    ));
-                }
                 (None, Some(_)) => return Err(format!("Invalid configuration key {word:.100}")),
             }
         }
@@ -77,14 +78,43 @@ impl AlterQuota {
 
     /// The inverse.
     pub fn request(&self) -> QuotaEntry {
-        entry(&self.entity, self.limits.iter().map(|(&key, &rate)| (key, rate)))
+        entry(&self.entity, self.values())
+    }
+
+    /// The entity as [`Quotas`] has it.
+    pub(crate) fn owner(&self) -> Entity {
+        Entity { request_percentage: None, ..self.entity.clone() }
+    }
+
+    /// Every key that is named, with its new value.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&'static str, Option<Rate>)> {
+        let percentage = self.entity.request_percentage.map(|Percentage(rate)| (REQUEST_PERCENTAGE, rate));
+        self.limits.iter().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
+    }
+
+    /// Whether it names `request_percentage`, which releases before metadata level 6 cannot read.
+    pub(crate) const fn names_percentage(&self) -> bool {
+        self.entity.request_percentage.is_some()
+    }
+
+    /// Leaves out what would not change `quotas`.
+    pub(crate) fn retain_changes(&mut self, quotas: &Quotas) {
+        let owner = self.owner();
+        self.limits
+            .retain(|key, rate| quotas.get(&owner).and_then(|limits| limits.get(key)) != rate.as_ref());
+        self.entity
+            .request_percentage
+            .take_if(|Percentage(rate)| quotas.percentages.get(&owner) == rate.as_ref());
     }
 }
 
 /// Quotas of an entity, as the native protocol has them.
-pub(crate) fn entry(entity: &Entity, limits: impl Iterator<Item = (Key, Option<Rate>)>) -> QuotaEntry {
-    let limit = |(key, rate): (Key, Option<Rate>)| QuotaLimit {
-        key: key.word().to_owned(),
+pub(crate) fn entry(
+    entity: &Entity,
+    limits: impl Iterator<Item = (&'static str, Option<Rate>)>,
+) -> QuotaEntry {
+    let limit = |(key, rate): (&str, Option<Rate>)| QuotaLimit {
+        key: key.to_owned(),
         rate_bits: rate.map(|rate| rate.get().to_bits()),
     };
     QuotaEntry { entity: entity.subjects(), limits: limits.map(limit).collect() }
@@ -93,7 +123,9 @@ pub(crate) fn entry(entity: &Entity, limits: impl Iterator<Item = (Key, Option<R
 /// All quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quotas {
+    /// Has every entity with a quota, also one that has only a percentage.
     limits: BTreeMap<Entity, Limits>,
+    percentages: BTreeMap<Entity, Rate>,
     edition: u64,
 }
 
@@ -118,6 +150,12 @@ impl Quotas {
         self.limits.get(entity)
     }
 
+    /// Every key that just this entity has, with its value.
+    pub(crate) fn values(&self, entity: &Entity) -> impl Iterator<Item = (&'static str, Rate)> {
+        let percentage = self.percentages.get(entity).map(|&rate| (REQUEST_PERCENTAGE, rate));
+        self.get(entity).into_iter().flatten().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
+    }
+
     /// Those of the entities behind one, or of all.
     pub fn after(&self, last: Option<&Entity>) -> impl Iterator<Item = (&Entity, &Limits)> + use<'_> {
         self.limits.range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
@@ -127,7 +165,7 @@ impl Quotas {
     pub fn of_client(&self, key: Key, user: &str, client: &str) -> Option<(&Entity, Rate)> {
         let names = |name: &str| [Some(Name::Is(name.to_owned())), Some(Name::Default), None];
         let entities = names(user).into_iter().flat_map(|user| {
-            names(client).map(|client| Entity { address: None, user: user.clone(), client })
+            names(client).map(|client| Entity { user: user.clone(), client, ..Entity::default() })
         });
         self.first(key, entities)
     }
@@ -147,15 +185,21 @@ impl Quotas {
 
     /// They are like that from now on.
     pub(crate) fn alter(&mut self, change: &AlterQuota) {
-        let limits = self.limits.entry(change.entity.clone()).or_default();
+        let owner = change.owner();
+        match change.entity.request_percentage {
+            Some(Percentage(Some(rate))) => self.percentages.insert(owner.clone(), rate),
+            Some(Percentage(None)) => self.percentages.remove(&owner),
+            None => None,
+        };
+        let limits = self.limits.entry(owner.clone()).or_default();
         for (&key, rate) in &change.limits {
             match rate {
                 Some(rate) => limits.insert(key, *rate),
                 None => limits.remove(&key),
             };
         }
-        if limits.is_empty() {
-            self.limits.remove(&change.entity);
+        if limits.is_empty() && !self.percentages.contains_key(&owner) {
+            self.limits.remove(&owner);
         }
         self.edition += 1;
     }

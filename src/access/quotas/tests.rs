@@ -55,7 +55,8 @@ fn what_would_limit_nobody_is_refused() {
         ("ip=10.0.0.0/8", "connection_creation_rate", 1.0, "no IP address"),
         ("ip", "producer_byte_rate", 1.0, "Invalid configuration key"),
         ("user", "connection_creation_rate", 1.0, "Invalid configuration key"),
-        ("user", "request_percentage", 50.0, "not supported"),
+        ("user", "request_percentage", 0.0, "greater than 0"),
+        ("ip", "request_percentage", 50.0, "Invalid configuration key"),
         ("user", "producer_byte_rate", 0.0, "greater than 0"),
         ("user", "controller_mutation_rate", f64::NAN, "greater than 0"),
         ("user", "controller_mutation_rate", f64::INFINITY, "too large"),
@@ -66,5 +67,20 @@ fn what_would_limit_nobody_is_refused() {
         assert!(told.contains(problem), "{entity}, {key}: {told}");
     }
     assert!(change("user", "controller_mutation_rate", Some(0.5)).is_ok());
-    assert!(change("user", "request_percentage", None).unwrap().limits.is_empty());
+}
+
+#[test]
+fn a_request_percentage_is_kept_beside_the_quotas_that_limit() {
+    let (mut quotas, ann) = (Quotas::default(), Entity::parse([("user", Some("ann"))]).unwrap());
+    let mut alter = |key, value| {
+        let change = change("user=ann", key, value).unwrap();
+        assert_eq!(AlterQuota::parse(&change.request()).as_ref(), Ok(&change));
+        quotas.alter(&change);
+        let values: Vec<_> = quotas.values(&ann).map(|(key, rate)| format!("{key}={rate}")).collect();
+        (values.join(" "), quotas.count())
+    };
+    assert_eq!(alter("request_percentage", Some(12.5)), ("request_percentage=12.5".to_owned(), 1));
+    assert_eq!(alter("producer_byte_rate", Some(9.0)).0, "producer_byte_rate=9 request_percentage=12.5");
+    assert_eq!(alter("producer_byte_rate", None), ("request_percentage=12.5".to_owned(), 1));
+    assert_eq!(alter("request_percentage", None), (String::new(), 0));
 }

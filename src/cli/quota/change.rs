@@ -5,7 +5,7 @@ use ringmain_wire::native::quotas::QuotaEntry;
 
 use super::Whom;
 use super::list::print;
-use crate::access::quotas::{AlterQuota, Entity, Key};
+use crate::access::quotas::{AlterQuota, Entity, Key, REQUEST_PERCENTAGE};
 use crate::cli::acl::BrokerForOthers;
 use crate::cli::arguments::Format;
 use crate::cli::failure::{EXIT_FAILED, Failure};
@@ -15,7 +15,7 @@ use crate::cli::size::parse_size;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("whom").required(true).multiple(true).args(["user", "client_id", "ip"]))]
-#[command(group = ArgGroup::new("what").required(true).multiple(true).args(["produce", "consume", "partitions", "connections"]))]
+#[command(group = ArgGroup::new("what").required(true).multiple(true).args(["produce", "consume", "partitions", "connections", "request_percentage"]))]
 #[command(after_help = "\
 Each quota is for a second and for one node. Those that are not named stay as they are.
 
@@ -39,6 +39,9 @@ pub(in crate::cli) struct SetArguments {
     /// Connections that an address may open (connection_creation_rate).
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["user", "client_id"])]
     connections: Option<u32>,
+    /// Kafka's quota on thread time (request_percentage). It is stored and shown, and limits nobody.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "ip")]
+    request_percentage: Option<f64>,
     #[command(flatten)]
     broker: BrokerForOthers,
 }
@@ -61,6 +64,9 @@ pub(in crate::cli) struct RemoveArguments {
     /// Only that for creating and deleting partitions.
     #[arg(long, conflicts_with = "ip")]
     partitions: bool,
+    /// Only request_percentage.
+    #[arg(long, conflicts_with = "ip")]
+    request_percentage: bool,
     #[command(flatten)]
     broker: BrokerForOthers,
 }
@@ -72,9 +78,11 @@ fn parse_bytes(text: &str) -> Result<f64, String> {
 
 /// Sets quotas, and says which.
 pub(super) fn set(arguments: &SetArguments, format: Format) -> Result<(), Failure> {
-    let SetArguments { whom, produce, consume, partitions, connections, broker } = arguments;
+    let SetArguments { whom, produce, consume, partitions, connections, request_percentage, broker } =
+        arguments;
     let values = Key::ALL.into_iter().zip([*produce, *consume, *partitions, connections.map(f64::from)]);
     let values = values.filter(|(_, value)| value.is_some()).map(|(key, value)| (key.word(), value));
+    let values = values.chain(request_percentage.map(|value| (REQUEST_PERCENTAGE, Some(value))));
     // Said here, before somebody has to log in for it.
     let alter = Entity::parse(whom.parts()).and_then(|entity| AlterQuota::new(entity, values));
     let request = alter.map_err(Failure::usage)?.request();
@@ -84,9 +92,10 @@ pub(super) fn set(arguments: &SetArguments, format: Format) -> Result<(), Failur
 
 /// Takes quotas away, and says which.
 pub(super) fn remove(arguments: &RemoveArguments, format: Format) -> Result<(), Failure> {
-    let RemoveArguments { whom, produce, consume, partitions, broker } = arguments;
+    let RemoveArguments { whom, produce, consume, partitions, request_percentage, broker } = arguments;
     let named = Key::ALL.into_iter().zip([*produce, *consume, *partitions]).filter(|(_, is_named)| *is_named);
-    let named: Vec<&str> = named.map(|(key, _)| key.word()).collect();
+    let named: Vec<&str> =
+        named.map(|(key, _)| key.word()).chain(request_percentage.then_some(REQUEST_PERCENTAGE)).collect();
     let entity = Entity::parse(whom.parts()).map_err(Failure::usage)?;
     let removed = with_client(&broker.broker(), async |client| {
         let subjects = entity.subjects();

@@ -44,8 +44,11 @@ pub(super) fn print(quotas: &[QuotaEntry], format: Format) -> Result<(), Failure
 }
 
 fn table(quotas: &[QuotaDocument]) -> Table {
-    let mut table =
-        Table::new(&["USER", "CLIENT-ID", "IP", "PRODUCE/S", "CONSUME/S", "PARTITIONS/S", "CONNECTIONS/S"]);
+    let mut head = vec!["USER", "CLIENT-ID", "IP", "PRODUCE/S", "CONSUME/S", "PARTITIONS/S", "CONNECTIONS/S"];
+    head.extend(
+        quotas.iter().any(|quota| quota.request_percentage.is_some()).then_some("REQUEST-PERCENTAGE"),
+    );
+    let mut table = Table::new(&head);
     for quota in quotas {
         let cells = [
             quota.user.clone(),
@@ -55,8 +58,11 @@ fn table(quotas: &[QuotaDocument]) -> Table {
             quota.consumer_byte_rate.map(size),
             quota.controller_mutation_rate.map(|rate| rate.to_string()),
             quota.connection_creation_rate.map(|rate| rate.to_string()),
+            quota.request_percentage.map(|percentage| format!("{percentage} (not enforced)")),
         ];
-        table.row(cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).to_vec());
+        table.row(
+            cells.into_iter().take(head.len()).map(|cell| cell.unwrap_or_else(|| "-".to_owned())).collect(),
+        );
     }
     table
 }

@@ -9,7 +9,7 @@ use ringmain_wire::native::messages::{AlterTopicRequest, CreateTopicRequest, Top
 use super::setting::Setting;
 use super::unknown::explain;
 use crate::cli::arguments::{BrokerArguments, Format};
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, note};
 use crate::cli::number::within;
 use crate::cli::output::{write_document, write_text};
 use crate::cli::session::with_client;
@@ -147,8 +147,10 @@ fn tell(
     format: Format,
     text: impl FnOnce(&TopicDescription) -> String,
 ) -> Result<(), Failure> {
+    let document = TopicDocument::without_offsets(topic);
+    document.difference_lines().for_each(|line| note(format, "differs_from_kafka", &line));
     match format {
-        Format::Json => write_document(&TopicDocument::without_offsets(topic)),
+        Format::Json => write_document(&document),
         Format::Text => write_text(&text(topic)),
     }
 }

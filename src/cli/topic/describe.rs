@@ -149,9 +149,11 @@ impl TopicDocument {
         }
         let replaced = SettingsInForce::of(&self.values).replaced();
         let replaced = replaced.map(|words| format!("deleted values      {words}\n")).unwrap_or_default();
+        let differences = self.difference_lines().map(|line| format!("unlike Kafka        {line}\n"));
+        let differences = differences.collect::<Vec<_>>().concat();
         format!(
             "name                {}\nid                  {}\npartitions          {}\nreplication factor  {}\n\
-             durability          {}\n{replaced}settings            {configs}\ndefaults in force   {defaults}\n\n{}",
+             durability          {}\n{replaced}settings            {configs}\n{differences}defaults in force   {defaults}\n\n{}",
             self.name,
             self.id,
             self.partitions.len(),
@@ -228,6 +230,23 @@ mod tests {
         topic.partitions[1].leader = NodeId(2);
         let text = TopicDocument::new(&topic, &ends).render_text();
         assert!(text.contains("      ?    ?  offsets unknown: it has no leader"), "{text}");
+    }
+
+    #[test]
+    fn settings_with_another_effect_than_in_kafka_are_pointed_out() {
+        let mut topic = topic();
+        topic.configs =
+            [("max.message.bytes", "104857600"), ("min.insync.replicas", "2"), ("retention.ms", "5")]
+                .map(|(key, value)| ConfigEntry { key: key.to_owned(), value: value.to_owned() })
+                .to_vec();
+        let document = TopicDocument::new(&topic, &Ends::new());
+        let text = document.render_text();
+        let line =
+            "\nunlike Kafka        max.message.bytes=104857600: batches above 16777216 bytes are refused\n";
+        assert!(text.contains(line) && text.matches("unlike Kafka").count() == 2, "{text}");
+        let json = serde_json::to_value(&document).expect("written");
+        assert_eq!(json["values"]["max.message.bytes"], "16777216");
+        assert!(json["differences"]["min.insync.replicas"].is_string(), "{json}");
     }
 
     #[test]

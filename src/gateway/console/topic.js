@@ -97,10 +97,10 @@ function configs(body, address, name, found) {
     location.hash = "#/topics";
   }, true);
   const rows = Object.entries({ ...found.values, ...found.configs }).map(([key, value]) => [
-    key, value, key in found.configs ? "set for this topic" : "default",
+    key, value, key in found.configs ? "set for this topic" : "default", found.differences?.[key] ?? "",
   ]);
   body.append(
     h("div", { class: "row" }, h("button", { click: change }, "Change settings"), h("button", { class: "danger", click: remove }, "Delete the topic")),
-    table("Settings in force", ["Name", "Value", "From"], rows),
+    table("Settings in force", ["Name", "Value", "From", "Unlike Kafka"], rows),
   );
 }

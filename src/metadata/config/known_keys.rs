@@ -5,7 +5,8 @@ use core::fmt::Display;
 use ringmain_wire::batch::TimestampType;
 
 use super::{
-    Cleanup, IN_SYNC_MIN, LAG_MAX, LAG_MIN, MAX_MESSAGE_BYTES_LIMIT, SEGMENT_BYTES_MIN, SettingsInForce,
+    CLEANUP_POLICY, Cleanup, DIRTY_RATIO, IN_SYNC_MIN, INTERNAL_SEGMENT_BYTES, LAG_MAX, LAG_MIN,
+    MAX_MESSAGE_BYTES_LIMIT, SEGMENT_BYTES_MIN, SettingsInForce,
 };
 
 /// A key with a meaning.
@@ -13,44 +14,27 @@ pub(super) struct Setting {
     /// Kafka's name for it.
     pub(super) key: &'static str,
     /// Reads a value into its field.
-    pub(super) read: fn(&mut SettingsInForce, &str) -> Result<(), Refused>,
+    pub(super) read: fn(&mut SettingsInForce, &str) -> Result<(), Expected>,
     /// Writes its field as it is read.
     pub(super) show: fn(&SettingsInForce) -> String,
 }
 
-/// Why a value is not taken.
+/// Why a value is not taken: what was expected instead.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refused {
-    /// It is not one of these.
-    Expected(String),
-    /// Kafka has it; here this one is to be used.
-    NotInThisVersion {
-        /// What to use; nothing where that is the default.
-        instead: &'static str,
-    },
-}
-
-impl Refused {
-    /// The same for people; a remedy stands behind a semicolon.
-    pub(super) fn describe(&self, key: &str, value: &str) -> String {
-        match self {
-            Self::Expected(expected) => format!("{key} is {expected}, not {value:?}"),
-            Self::NotInThisVersion { instead: "" } => {
-                format!("{key}={value} is not in this version; leave it out")
-            }
-            Self::NotInThisVersion { instead } => {
-                format!("{key}={value} is not in this version; use {key}={instead}")
-            }
-        }
-    }
-}
+pub(super) struct Expected(pub(super) String);
 
 /// Those that mean something here.
 pub(super) const SETTINGS: &[Setting] = &[
     Setting {
-        key: "cleanup.policy",
-        read: |settings, value| put(&mut settings.cleanup, cleanup(value)),
+        key: CLEANUP_POLICY,
+        read: |settings, value| {
+            let policy = cleanup(value)?;
+            (settings.cleanup, settings.keeps_everything) =
+                (policy.unwrap_or(Cleanup::Delete), policy.is_none());
+            Ok(())
+        },
         show: |settings| match settings.cleanup {
+            _ if settings.keeps_everything => String::new(),
             Cleanup::Delete => "delete".to_owned(),
             Cleanup::Compact => "compact".to_owned(),
             Cleanup::Both => "compact,delete".to_owned(),
@@ -59,8 +43,10 @@ pub(super) const SETTINGS: &[Setting] = &[
     Setting {
         key: "compression.type",
         read: |_, value| {
-            let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
-            one_of(value, &[("producer", ())], &codecs, "producer")
+            one_of(
+                value,
+                &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"].map(|codec| (codec, ())),
+            )
         },
         show: |_| "producer".to_owned(),
     },
@@ -87,7 +73,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     Setting {
         key: "max.message.bytes",
         read: |settings, value| {
-            put(&mut settings.records.max_message_bytes, number(value, 1, MAX_MESSAGE_BYTES_LIMIT))
+            let bytes = number(value, 0, INT_MAX as u32).map(|bytes| bytes.min(MAX_MESSAGE_BYTES_LIMIT));
+            put(&mut settings.records.max_message_bytes, bytes)
         },
         show: |settings| settings.records.max_message_bytes.to_string(),
     },
@@ -108,7 +95,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         read: |settings, value| {
             let types =
                 [("CreateTime", TimestampType::CreateTime), ("LogAppendTime", TimestampType::LogAppendTime)];
-            put(&mut settings.records.timestamp_type, one_of(value, &types, &[], "CreateTime"))
+            put(&mut settings.records.timestamp_type, one_of(value, &types))
         },
         show: |settings| match settings.records.timestamp_type {
             TimestampType::CreateTime => "CreateTime".to_owned(),
@@ -116,7 +103,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
-        key: "min.cleanable.dirty.ratio",
+        key: DIRTY_RATIO,
         read: |settings, value| put(&mut settings.compaction.dirty_parts, parts_of_million(value)),
         // With a point where it is a whole number, as Kafka shows it.
         show: |settings| format!("{:?}", f64::from(settings.compaction.dirty_parts) / MILLION),
@@ -133,17 +120,21 @@ pub(super) const SETTINGS: &[Setting] = &[
     },
     Setting {
         key: "retention.bytes",
-        read: |settings, value| put(&mut settings.records.retention_bytes, number_or_no_limit(value)),
+        read: |settings, value| {
+            put(&mut settings.records.retention_bytes, number_or_no_limit(value, i64::MIN))
+        },
         show: |settings| or_no_limit(settings.records.retention_bytes),
     },
     Setting {
         key: "retention.ms",
-        read: |settings, value| put(&mut settings.records.retention_ms, number_or_no_limit(value)),
+        read: |settings, value| put(&mut settings.records.retention_ms, number_or_no_limit(value, -1)),
         show: |settings| or_no_limit(settings.records.retention_ms),
     },
     Setting {
         key: "segment.bytes",
-        read: |settings, value| put(&mut settings.records.segment_bytes, segment_bytes(value)),
+        read: |settings, value| {
+            put(&mut settings.records.segment_bytes, number(value, SEGMENT_BYTES_MIN, INT_MAX))
+        },
         show: |settings| settings.records.segment_bytes.to_string(),
     },
     Setting {
@@ -157,32 +148,49 @@ pub(super) const SETTINGS: &[Setting] = &[
 pub(super) struct WithoutEffect {
     /// Kafka's name for it.
     pub(super) key: &'static str,
-    /// Refuses what Kafka would, and what asks for something that this version does not do.
-    pub(super) check: fn(&str) -> Result<(), Refused>,
+    /// Kafka's default.
+    pub(super) default: &'static str,
+    /// What happens here whatever the value is.
+    pub(super) instead: &'static str,
+    /// Refuses what Kafka would.
+    pub(super) check: fn(&str) -> Result<(), Expected>,
 }
 
-/// Those that tune what shows in no promise, or what is not there: the broker compresses nothing itself and has no remote storage.
-/// Some take only the value for what is done in any case.
+const fn ignored(
+    key: &'static str,
+    default: &'static str,
+    instead: &'static str,
+    check: fn(&str) -> Result<(), Expected>,
+) -> WithoutEffect {
+    WithoutEffect { key, default, instead, check }
+}
+
+const NO_COMPRESSION: &str = "the broker does not compress batches";
+const NO_TIER: &str =
+    "there is no tiered storage, and records stay on the local disks as retention.ms and retention.bytes say";
+const ALL_THROTTLED: &str = "a replication throttle applies to all replicas that a move is filling";
+const OWN_INDEXES: &str = "the broker sizes its indexes itself";
+
+/// The other keys of Kafka 4.3's `LogConfig`.
+#[rustfmt::skip]
 pub(super) const WITHOUT_EFFECT: &[WithoutEffect] = &[
-    WithoutEffect {
-        key: "compression.gzip.level",
-        check: |value| if value == "-1" { Ok(()) } else { int(value, 1, 9) },
-    },
-    WithoutEffect { key: "compression.lz4.level", check: |value| int(value, 1, 17) },
-    WithoutEffect { key: "compression.zstd.level", check: |value| int(value, -131_072, 22) },
-    WithoutEffect { key: "file.delete.delay.ms", check: |value| long(value, 0) },
-    WithoutEffect { key: "follower.replication.throttled.replicas", check: replicas },
-    WithoutEffect { key: "index.interval.bytes", check: |value| int(value, 0, i32::MAX) },
-    WithoutEffect { key: "leader.replication.throttled.replicas", check: replicas },
-    WithoutEffect { key: "local.retention.bytes", check: |value| long(value, -2) },
-    WithoutEffect { key: "local.retention.ms", check: |value| long(value, -2) },
-    WithoutEffect { key: "preallocate", check: boolean },
-    WithoutEffect { key: "remote.log.copy.disable", check: boolean },
-    WithoutEffect { key: "remote.log.delete.on.disable", check: boolean },
-    WithoutEffect { key: "remote.storage.enable", check: only_false },
-    WithoutEffect { key: "segment.index.bytes", check: |value| int(value, 4, i32::MAX) },
-    WithoutEffect { key: "segment.jitter.ms", check: |value| long(value, 0) },
-    WithoutEffect { key: "unclean.leader.election.enable", check: only_false },
+    ignored("compression.gzip.level", "-1", NO_COMPRESSION, |value| if value == "-1" { Ok(()) } else { int(value, 1, 9) }),
+    ignored("compression.lz4.level", "9", NO_COMPRESSION, |value| int(value, 1, 17)),
+    ignored("compression.zstd.level", "3", NO_COMPRESSION, |value| int(value, -131_072, 22)),
+    ignored("file.delete.delay.ms", "60000", "files are deleted without a delay", |value| long(value, 0)),
+    ignored("follower.replication.throttled.replicas", "", ALL_THROTTLED, replicas),
+    ignored("index.interval.bytes", "4096", OWN_INDEXES, |value| int(value, 0, i32::MAX)),
+    ignored(INTERNAL_SEGMENT_BYTES, "", "segment.bytes sets the size of segments", |value| int(value, i32::MIN, i32::MAX)),
+    ignored("leader.replication.throttled.replicas", "", ALL_THROTTLED, replicas),
+    ignored("local.retention.bytes", "-2", NO_TIER, |value| long(value, -2)),
+    ignored("local.retention.ms", "-2", NO_TIER, |value| long(value, -2)),
+    ignored("preallocate", "false", "segment files grow as they are written", boolean),
+    ignored("remote.log.copy.disable", "false", NO_TIER, boolean),
+    ignored("remote.log.delete.on.disable", "false", NO_TIER, boolean),
+    ignored("remote.storage.enable", "false", NO_TIER, boolean),
+    ignored("segment.index.bytes", "10485760", OWN_INDEXES, |value| int(value, 4, i32::MAX)),
+    ignored("segment.jitter.ms", "0", "segments are closed without jitter", |value| long(value, 0)),
+    ignored("unclean.leader.election.enable", "false", "a replica that lacks committed records leads only after `ringmain cluster recover`", boolean),
 ];
 
 /// Largest value of Kafka's type `int`.
@@ -190,110 +198,84 @@ const INT_MAX: u64 = 2_147_483_647;
 /// Largest value of Kafka's type `long`.
 pub(super) const LONG_MAX: u64 = 9_223_372_036_854_775_807;
 
-fn put<T>(field: &mut T, read: Result<T, Refused>) -> Result<(), Refused> {
+fn put<T>(field: &mut T, read: Result<T, Expected>) -> Result<(), Expected> {
     *field = read?;
     Ok(())
 }
 
-/// A number as it is printed: no sign, no leading zeroes.
-fn number<T>(value: &str, min: T, max: T) -> Result<T, Refused>
+fn number<T>(value: &str, min: T, max: T) -> Result<T, Expected>
 where
     T: core::str::FromStr + PartialOrd + Display,
 {
-    match value.parse::<T>() {
-        Ok(number) if number >= min && number <= max && number.to_string() == value => Ok(number),
-        _ => Err(Refused::Expected(format!("a number from {min} to {max}"))),
-    }
+    let number = value.parse().ok().filter(|number| *number >= min && *number <= max);
+    number.ok_or_else(|| Expected(format!("a number from {min} to {max}")))
 }
 
-fn int(value: &str, min: i32, max: i32) -> Result<(), Refused> {
+fn int(value: &str, min: i32, max: i32) -> Result<(), Expected> {
     number(value, min, max).map(drop)
 }
 
-fn long(value: &str, min: i64) -> Result<(), Refused> {
+fn long(value: &str, min: i64) -> Result<(), Expected> {
     number(value, min, i64::MAX).map(drop)
 }
 
 /// Kafka reads both words in any case.
-fn boolean(value: &str) -> Result<(), Refused> {
-    one_of(&value.to_ascii_lowercase(), &[("true", ()), ("false", ())], &[], "false")
+fn boolean(value: &str) -> Result<(), Expected> {
+    one_of(&value.to_ascii_lowercase(), &[("true", ()), ("false", ())])
 }
 
-/// Kafka would do something for `true` that is not done here.
-fn only_false(value: &str) -> Result<(), Refused> {
-    one_of(&value.to_ascii_lowercase(), &[("false", ())], &["true"], "false")
-}
-
-/// Nobody limits the rate of any replica.
-/// Kafka's tools name the copies that a throttle is for. Here it is for all that are being filled for a move.
-fn replicas(value: &str) -> Result<(), Refused> {
-    let is_number = |text: &str| text.parse::<u32>().is_ok();
+/// The replicas that a throttle is for, as Kafka's tools name them.
+fn replicas(value: &str) -> Result<(), Expected> {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_replica = |replica: &str| {
-        replica.is_empty()
-            || replica.split_once(':').is_some_and(|(index, node)| is_number(index) && is_number(node))
+        replica.split_once(':').is_some_and(|(index, node)| is_number(index) && is_number(node))
     };
-    if value.trim() == "*" || value.split(',').map(str::trim).all(is_replica) {
+    let mut items = value.split(',').map(str::trim).filter(|item| !item.is_empty());
+    if items.clone().eq(["*"]) || items.all(is_replica) {
         return Ok(());
     }
-    Err(Refused::Expected("* or a list of PARTITION:NODE".to_owned()))
+    Err(Expected("* or a list of PARTITION:NODE".to_owned()))
 }
 
-fn number_or_no_limit(value: &str) -> Result<Option<u64>, Refused> {
-    match value {
-        "-1" => Ok(None),
-        _ => number(value, 0, LONG_MAX)
-            .map(Some)
-            .map_err(|_| Refused::Expected(format!("a number from 0 to {LONG_MAX}, or -1 for no limit"))),
-    }
+/// A limit; the negative numbers down to `min` stand for none.
+fn number_or_no_limit(value: &str, min: i64) -> Result<Option<u64>, Expected> {
+    number(value, min, i64::MAX)
+        .map(|number| u64::try_from(number).ok())
+        .map_err(|_| Expected(format!("a number from 0 to {LONG_MAX}, or -1 for no limit")))
 }
 
 fn or_no_limit(value: Option<u64>) -> String {
     value.map_or_else(|| "-1".to_owned(), |value| value.to_string())
 }
 
-/// One policy or both, in any order, as Kafka's lists are written.
-fn cleanup(value: &str) -> Result<Cleanup, Refused> {
+/// One policy, both in any order, or none.
+fn cleanup(value: &str) -> Result<Option<Cleanup>, Expected> {
     let mut policies: Vec<&str> = value.split(',').map(str::trim).collect();
     policies.sort_unstable();
     policies.dedup();
     match policies[..] {
-        ["delete"] => Ok(Cleanup::Delete),
-        ["compact"] => Ok(Cleanup::Compact),
-        ["compact", "delete"] => Ok(Cleanup::Both),
-        _ => Err(Refused::Expected("delete, compact or compact,delete".to_owned())),
+        _ if value.is_empty() => Ok(None),
+        ["delete"] => Ok(Some(Cleanup::Delete)),
+        ["compact"] => Ok(Some(Cleanup::Compact)),
+        ["compact", "delete"] => Ok(Some(Cleanup::Both)),
+        _ => Err(Expected("delete, compact, compact,delete or empty".to_owned())),
     }
 }
 
 const MILLION: f64 = 1_000_000.0;
 
 /// A number from 0 to 1.
-fn parts_of_million(value: &str) -> Result<u32, Refused> {
+fn parts_of_million(value: &str) -> Result<u32, Expected> {
     let ratio = value.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
     let parts = ratio.map(|ratio: f64| (ratio * MILLION).round() as u32);
-    parts.ok_or_else(|| Refused::Expected("a number from 0 to 1".to_owned()))
+    parts.ok_or_else(|| Expected("a number from 0 to 1".to_owned()))
 }
 
-/// The smallest is not Kafka's, and says so.
-fn segment_bytes(value: &str) -> Result<u64, Refused> {
-    number(value, SEGMENT_BYTES_MIN, INT_MAX).map_err(|_| {
-        let expected = format!("a number from {SEGMENT_BYTES_MIN} (the least in this version) to {INT_MAX}");
-        Refused::Expected(expected)
-    })
-}
-
-/// The meaning of a word; `absent` are words that only Kafka knows.
-fn one_of<T: Copy>(
-    value: &str,
-    words: &[(&'static str, T)],
-    absent: &[&str],
-    instead: &'static str,
-) -> Result<T, Refused> {
+/// The meaning of a word.
+fn one_of<T: Copy>(value: &str, words: &[(&'static str, T)]) -> Result<T, Expected> {
     if let Some(&(_, meaning)) = words.iter().find(|(word, _)| *word == value) {
         return Ok(meaning);
     }
-    if absent.contains(&value) {
-        return Err(Refused::NotInThisVersion { instead });
-    }
     let words: Vec<_> = words.iter().map(|(word, _)| *word).collect();
-    Err(Refused::Expected(words.join(" or ")))
+    Err(Expected(words.join(" or ")))
 }

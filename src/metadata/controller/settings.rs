@@ -6,9 +6,9 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
-use super::{AlterTopic, Decided, Refusal, known, nodes};
+use super::{AlterTopic, Decided, Refusal, known};
 use crate::metadata::catalog::{Catalog, Change, Topic};
-use crate::metadata::config::{self, IN_SYNC_MIN};
+use crate::metadata::config;
 use crate::metadata::group_settings::find_stored;
 use crate::metadata::level::Level;
 
@@ -23,7 +23,7 @@ pub(super) fn alter(
     level: Level,
 ) -> Result<(Decided, Option<Change>), Refusal> {
     let topic = known(catalog, &request.name)?;
-    let configs = altered(catalog, topic, request)?;
+    let configs = altered(topic, request)?;
     if configs == topic.configs {
         // The metadata log keeps every change for ever, and tools set the same again and again.
         return Ok((Decided::Topic(topic.id), None));
@@ -40,35 +40,29 @@ pub(super) fn alter(
     } else {
         check_size(&configs)?;
     }
+    check_level(&configs, level)?;
     Ok((Decided::Topic(topic.id), Some(request.change(topic, configs, level))))
 }
 
 /// Whether settings can be changed so.
 pub(crate) fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
     match catalog.by_name(&request.name) {
-        Some(topic) => altered(catalog, topic, request).map(drop),
+        Some(topic) => altered(topic, request).map(drop),
         None => request.set.iter().try_for_each(|entry| check_config(&request.name, entry)),
     }
 }
 
 /// What a topic has set once its settings are changed so.
-fn altered(
-    catalog: &Catalog,
-    topic: &Topic,
-    request: &AlterTopic,
-) -> Result<BTreeMap<String, String>, Refusal> {
+fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, String>, Refusal> {
     // What another version has set may stay as it is.
     let is_new = |entry: &&ConfigEntry| topic.configs.get(&entry.key) != Some(&entry.value);
-    request.set.iter().filter(is_new).try_for_each(|entry| {
-        check_config(&topic.name, entry)?;
-        check_copies(catalog, topic.replication_factor, entry)
-    })?;
+    request.set.iter().filter(is_new).try_for_each(|entry| check_config(&topic.name, entry))?;
     check_unset(topic, request)?;
     let mut configs = if request.replaces_all { BTreeMap::new() } else { topic.configs.clone() };
     for key in &request.unset {
         configs.remove(key);
     }
-    configs.extend(request.set.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
+    configs.extend(request.set.iter().map(normalized).map(|entry| (entry.key, entry.value)));
     for change in &request.lists {
         let value = changed_list(topic.configs.get(&change.key).unwrap_or(&change.default), change);
         let entry = ConfigEntry { key: change.key.clone(), value };
@@ -81,12 +75,14 @@ fn altered(
 
 /// A list with some values more or fewer than now.
 fn changed_list(now: &str, change: &ListChange) -> String {
-    let mut list: Vec<&str> = now.split(',').filter(|value| !value.is_empty()).collect();
+    let mut list: Vec<&str> = now.split(',').map(str::trim).filter(|value| !value.is_empty()).collect();
+    let named: Vec<&str> =
+        change.values.split(',').map(str::trim).filter(|value| !value.is_empty()).collect();
     if change.adds {
-        let missing: Vec<&str> = change.values.split(',').filter(|value| !list.contains(value)).collect();
+        let missing: Vec<&str> = named.into_iter().filter(|value| !list.contains(value)).collect();
         list.extend(missing);
     } else {
-        list.retain(|value| !change.values.split(',').any(|gone| gone == *value));
+        list.retain(|value| !named.contains(value));
     }
     list.join(",")
 }
@@ -107,16 +103,19 @@ pub(super) fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refus
     of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
 }
 
-/// Whether a topic with so many copies may want as many in sync as this setting says. A node that is alone takes any number, as Kafka
-/// does: scripts create topics there with the settings that they have in production.
-pub(super) fn check_copies(catalog: &Catalog, copies: u16, entry: &ConfigEntry) -> Result<(), Refusal> {
-    let wanted = entry.value.parse::<u32>().ok().filter(|_| entry.key == IN_SYNC_MIN);
-    match wanted {
-        Some(wanted) if nodes(catalog) > 1 && wanted > u32::from(copies) => Err(refuse_config(format!(
-            "{IN_SYNC_MIN}={wanted} needs as many copies, and the topic has {copies}; use {copies} at most"
-        ))),
-        _ => Ok(()),
+/// A setting as it is stored.
+pub(super) fn normalized(entry: &ConfigEntry) -> ConfigEntry {
+    ConfigEntry { key: entry.key.clone(), value: config::normalized(&entry.key, &entry.value).into_owned() }
+}
+
+/// Refuses settings that would make a member which reads only `level` delete records.
+pub(super) fn check_level(configs: &[ConfigEntry], level: Level) -> Result<(), Refusal> {
+    if level >= Level::SAFEGUARDS || !config::has_empty_policy(configs) {
+        return Ok(());
     }
+    let message = "cleanup.policy can be empty once every node of the cluster runs this release; until then use cleanup.policy=delete \
+                   with retention.ms=-1";
+    Err(refuse_config(message.to_owned()))
 }
 
 /// Keys to put back: settings, or what another version has set.

@@ -21,7 +21,7 @@ impl BatchLimit {
     pub(super) fn of(topic: &TopicDescription) -> Self {
         let set = topic.configs.iter().find(|entry| entry.key == "max.message.bytes");
         let bytes = set.and_then(|entry| entry.value.parse().ok());
-        Self { bytes: bytes.unwrap_or(MAX_MESSAGE_BYTES_DEFAULT) }
+        Self { bytes: bytes.unwrap_or(MAX_MESSAGE_BYTES_DEFAULT).min(MAX_MESSAGE_BYTES_LIMIT) }
     }
 
     /// Bytes of records that fit a batch before compression.

@@ -71,5 +71,5 @@ fn assert_settings_hold(entry: ConfigEntry) {
     let create = Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs: vec![entry] };
     catalog.apply(&create);
     let topic = catalog.by_id(id).expect("just created");
-    assert!((1..=config::MAX_MESSAGE_BYTES_LIMIT).contains(&topic.batch_bytes_max()));
+    assert!(topic.batch_bytes_max() <= config::MAX_MESSAGE_BYTES_LIMIT);
 }

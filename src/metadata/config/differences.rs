@@ -1,0 +1,42 @@
+//! Settings that are accepted as Kafka accepts them, and whose effect is not the one that they have there.
+
+use super::known_keys::WITHOUT_EFFECT;
+use super::{MAX_MESSAGE_BYTES_LIMIT, normalized};
+
+/// What happens here instead of what this value does in Kafka, for people; `None` where the effect is the same.
+pub(crate) fn difference(key: &str, value: &str) -> Option<String> {
+    let value = normalized(key, value);
+    match key {
+        "compression.type" if value != "producer" => Some(
+            "batches are stored as their producer compressed them; set compression.type in the producer"
+                .to_owned(),
+        ),
+        "max.message.bytes" if value.parse().is_ok_and(|bytes: u32| bytes > MAX_MESSAGE_BYTES_LIMIT) => {
+            Some(format!("batches above {MAX_MESSAGE_BYTES_LIMIT} bytes are refused"))
+        }
+        _ => {
+            let setting = WITHOUT_EFFECT.iter().find(|setting| setting.key == key)?;
+            (!value.eq_ignore_ascii_case(setting.default)).then(|| format!("no effect: {}", setting.instead))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_value_with_another_effect_is_pointed_out() {
+        for (key, same, other, words) in [
+            ("compression.type", "producer", "lz4", "as their producer compressed them"),
+            ("max.message.bytes", "16777216", "16777217", "above 16777216 bytes are refused"),
+            ("unclean.leader.election.enable", "False", "true", "cluster recover"),
+            ("remote.storage.enable", "false", "true", "local disks"),
+            ("local.retention.ms", "-2", "1000", "local disks"),
+        ] {
+            assert_eq!(difference(key, same), None, "{key}");
+            assert!(difference(key, other).is_some_and(|text| text.contains(words)), "{key}");
+        }
+        assert_eq!(difference("retention.ms", "5"), None);
+    }
+}
