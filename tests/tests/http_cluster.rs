@@ -169,6 +169,42 @@ fn a_node_with_an_empty_disk_is_ready_once_it_has_joined_its_cluster() {
 }
 
 #[test]
+fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
+    const IN_SYNC: &str = "/readyz?in_sync=true";
+    let (directory, new_disk) = (directory(), directory());
+    let ports = LoopbackPorts::reserve(3).expect("free ports");
+    let mut nodes = start_three(directory.path(), &ports);
+    let http = nodes[0].1.clone();
+    let status = |http: &Http, path: &str| http.get(path).status;
+    let wish = json!({ "name": "orders", "partitions": 3 });
+    wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &wish).status).then_some(()));
+    let write = || {
+        let path = "/v1/topics/orders/messages";
+        wait_for("a record", || (http.post(path, &json!({ "value": "tea" })).status == 201).then_some(()));
+    };
+    write();
+    wait_for("all replicas", || (status(&http, IN_SYNC) == 200).then_some(()));
+    assert_eq!(status(&http, "/readyz?in_sync=yes"), 400);
+
+    nodes.pop().expect("there are three").0.stop().unwrap();
+    let refused = wait_for("a refusal", || Some(http.get(IN_SYNC)).filter(|answer| answer.status != 200));
+    assert!(refused.status == 503 && refused.text().contains("node 3"), "{refused:?}");
+    wait_for("plain readiness", || {
+        (status(&http, "/readyz?in_sync=false&from=balancer") == 200).then_some(())
+    });
+    write();
+
+    // On an empty disk it serves before its replicas vote. Stopping another node then would leave no majority for good.
+    nodes.push(start_one(new_disk.path(), &ports, 3, ports.addresses().nth(2).expect("there are three")));
+    wait_for("its replicas", || (status(&nodes[2].1, IN_SYNC) == 200).then_some(()));
+    nodes.remove(1).0.stop().unwrap();
+    write();
+    for (node, _) in nodes {
+        node.stop().unwrap();
+    }
+}
+
+#[test]
 fn a_node_whose_peers_are_still_to_come_is_ready_for_readers() {
     let directory = directory();
     let (node, http) = start(setup(directory.path(), 1));

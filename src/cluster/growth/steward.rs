@@ -18,7 +18,7 @@ use crate::metadata::controller::{Command, Controller, Decision, REPLICATION_FAC
 use crate::metadata::layout::deciding::check_site;
 use crate::metadata::layout::{LayoutChange, Step, planning};
 use crate::metadata::level::Level;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
+use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
 /// Partitions that the cluster moves at a time by itself, and whose leaders are permitted at once to hold elections.
 const AT_A_TIME: usize = 256;
@@ -156,13 +156,17 @@ impl ShardHost {
         (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
     }
 
-    /// Whether a member is heard, has room for replicas, and runs on the disk that the metadata names.
+    /// Whether a member is connected and heard, has room for replicas, and runs on the disk that the metadata names.
     pub(super) fn takes_copies(&self, node: NodeId) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         if node == self.identity.node {
             return !self.store.lacks_disk_room();
         }
-        cluster.replicas.why_behind(node) == WhyBehind::Copying && !self.replaced_members().contains(&node)
+        // A node that has just stopped still counts as heard for a moment.
+        let is_connected = |links: &Links| links.connected().iter().any(|peer| peer.node == node);
+        self.links.as_ref().is_some_and(is_connected)
+            && cluster.replicas.why_behind(node) == WhyBehind::Copying
+            && !self.replaced_members().contains(&node)
     }
 
     fn next_moves(&self, plans: bool) -> Option<LayoutChange> {

@@ -109,6 +109,45 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
 }
 
 #[test]
+fn new_added_and_internal_partitions_avoid_a_node_that_is_down() {
+    let mut nodes = Nodes::new();
+    for place in 0..4 {
+        nodes.start(place, Some(place as u32 + 1));
+    }
+    nodes.at_rest(0, 4);
+    let client = nodes.client(0);
+    create(&client, "grown", 1, 2);
+    nodes.stop(2);
+    for client in [0, 1, 3].map(|place| nodes.client(place)) {
+        wait(|| client.describe_cluster().unwrap().nodes[2].reachable, |is_reachable| !is_reachable);
+    }
+
+    for replicas in 1..=4 {
+        let request = CreateTopicRequest::new(format!("replicas-{replicas}"), 4);
+        client
+            .create_topic_with_replicas(CreateTopicRequest { replication_factor: replicas, ..request })
+            .unwrap();
+    }
+    client.add_partitions("grown", 5).unwrap();
+    let producer = client.producer(ProducerConfig::default());
+    producer.send("replicas-4", &ProduceRecord::new("order")).unwrap().wait().unwrap();
+    let mut member =
+        client.subscribe("billing", &["replicas-4"], ringmain_client::GroupConfig::default()).unwrap();
+    member.next_record().unwrap();
+
+    let topics = client.layout(true).unwrap().topics;
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    assert_eq!(
+        names,
+        ["__consumer_offsets", "grown", "replicas-1", "replicas-2", "replicas-3", "replicas-4"]
+    );
+    for topic in &topics[..5] {
+        let mut new = topic.partitions.iter().skip(usize::from(topic.name == "grown"));
+        assert!(new.all(|replicas| !replicas.contains(&NodeId(3))), "{topic:?}");
+    }
+}
+
+#[test]
 fn a_group_of_a_single_node_goes_on_beside_a_second_one() {
     let mut nodes = Nodes::new();
     nodes.start(0, None);
