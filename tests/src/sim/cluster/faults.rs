@@ -27,7 +27,7 @@ impl World {
         let node = self.random.below(nodes as u64) as usize;
         let other = (node + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
         let time = self.random.between(20, 3_000) * MILLISECOND;
-        if !self.is_deceived() {
+        if !self.is_in_outage() && !self.is_deceived() {
             self.strike(fault, node, other, time);
         }
         let gap = self.random.between(50 * MILLISECOND, self.plan.fault_gap_max);
@@ -45,6 +45,8 @@ impl World {
             Fault::PowerLossEverywhere => (0..nodes).for_each(|node| self.end(node, Ending::Power, time)),
             Fault::Stop => self.stop(node, time),
             Fault::ReplaceDisk => self.replace_disk(node, time),
+            Fault::CreateWhileDown => self.begin_outage(node),
+            Fault::ReplaceWhileMoving => self.replace_while_moving(node, time),
             Fault::RotInLog => self.rot_in_log(node, time),
             Fault::OlderDisk => self.copy_disk(node, time),
             Fault::Freeze => self.nodes[node].paused_until = until,

@@ -23,7 +23,8 @@ use crate::sim::{MILLISECOND, SECOND};
 /// The operator does not ask for longer.
 const ASKED_FOR: Duration = Duration::from_secs(2);
 /// What runs have to meet.
-pub(super) const WANTED: [&str; 7] = [
+pub(super) const WANTED: [&str; 8] = [
+    super::replacement::REPAIRED,
     "node admitted",
     "move asked for",
     "move taken back",
@@ -41,9 +42,9 @@ pub(super) struct Growth {
     /// No partition ever has fewer than three copies, so a disk may be lost.
     pub(super) keeps_three: bool,
     /// The longest time between two wishes of the operator.
-    wish_gap_max: u64,
+    pub(super) wish_gap_max: u64,
     /// Things also go wrong just when voters have changed or a copy has left its node.
-    aims: bool,
+    pub(super) aims: bool,
 }
 
 /// What the operator has done so far.
@@ -102,13 +103,13 @@ impl Plan {
 }
 
 /// The metadata of whoever knows most of where things are.
-fn newest(nodes: &[Node]) -> Option<&Catalog> {
+pub(super) fn newest(nodes: &[Node]) -> Option<&Catalog> {
     let catalogs =
         nodes.iter().filter_map(|node| node.shards.first()).map(|shard| shard.host.inner().catalog());
     catalogs.max_by_key(|catalog| (catalog.layout().edition(), catalog.by_name(TOPIC).is_some()))
 }
 
-const fn id_of(node: usize) -> NodeId {
+pub(super) const fn id_of(node: usize) -> NodeId {
     NodeId(node as u32 + 1)
 }
 

@@ -21,8 +21,10 @@ mod joining;
 mod judge;
 mod node;
 mod older;
+mod outage;
 mod plan;
 mod recovery;
+mod replacement;
 #[cfg(test)]
 mod rush;
 pub mod scenarios;
@@ -126,6 +128,10 @@ enum SimEvent {
     Change,
     /// Something happens about transactions.
     Transact(transactions::Happening),
+    /// The next step of an `outage`.
+    Outage,
+    /// The next step of a `replacement`.
+    Replacement,
     /// The scenario goes on.
     Scene { number: usize },
     /// People look whether the cluster has recovered; then the scenario goes on.
@@ -204,6 +210,8 @@ struct World {
     /// Of a disk that may be put back to that.
     older: Option<OlderCopy>,
     recovery: recovery::Recovery,
+    outage: Option<outage::Outage>,
+    replacement: Option<replacement::Replacement>,
     met: BTreeMap<&'static str, u64>,
     queue: Queue<SimEvent>,
     trace: Trace,
@@ -214,13 +222,18 @@ struct World {
 /// Runs one seed to its end. Assertions of the product that fail are caught and count as broken promises.
 #[must_use]
 pub fn run(seed: u64) -> ClusterOutcome {
-    finish(World::new(seed, None))
+    let mut world = World::new(seed, None);
+    world.plan.draw_outage(&mut Random::new(seed, 0x0a7_0009));
+    finish(world)
 }
 
 /// The same of a cluster whose nodes and copies come and go.
 #[must_use]
 pub fn run_growing(seed: u64) -> ClusterOutcome {
-    finish(World::of_kind(seed, None, true))
+    let mut world = World::of_kind(seed, None, true);
+    world.plan.draw_outage(&mut Random::new(seed, 0x0a7_0009));
+    world.plan.draw_replacement(&mut Random::new(seed, 0x4e9_000a));
+    finish(world)
 }
 
 /// The same of a cluster whose clients have transactions.
@@ -273,7 +286,7 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
     // Every fault happens in one of ten seeds or more.
     let often = Fault::ALL.iter().map(|fault| fault.name());
     let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
-    let often = often.chain(["topic created", "topic deleted"]);
+    let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
     let consequences = [Met::Cut, Met::CutOfMany, Met::Anew, Met::LeaderWhileFilling].map(Met::name);
     let seldom = consequences.into_iter().chain([
         "node has stopped",
@@ -336,6 +349,8 @@ impl World {
             has_lost: false,
             older: None,
             recovery: recovery::Recovery::default(),
+            outage: None,
+            replacement: None,
             met: BTreeMap::new(),
             queue: Queue::default(),
             trace: Trace::default(),
@@ -425,6 +440,8 @@ impl World {
             SimEvent::PutBack => self.put_back_if_noticed(),
             SimEvent::Scene { number } => self.play(number),
             SimEvent::Recover { scene } => return self.wait_for_recovery(scene),
+            SimEvent::Outage => return self.follow_outage(),
+            SimEvent::Replacement => return self.follow_replacement(),
             SimEvent::Heal => self.heal(),
             SimEvent::Look => return self.look(),
         }

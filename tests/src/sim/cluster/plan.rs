@@ -58,6 +58,10 @@ pub(super) enum Fault {
     FailingDisk,
     /// Its wall clock jumps.
     JumpOfClock,
+    /// It is killed, and a topic is created meanwhile. See `outage`.
+    CreateWhileDown,
+    /// It comes back with an empty disk while one of its partitions moves slowly. See `replacement`.
+    ReplaceWhileMoving,
 }
 
 impl Fault {
@@ -107,6 +111,8 @@ impl Fault {
             Self::FullDisk => "disk full",
             Self::FailingDisk => "disk fails",
             Self::JumpOfClock => "clock jumps",
+            Self::CreateWhileDown => "topic created while a node is down",
+            Self::ReplaceWhileMoving => "disk replaced during a move",
         }
     }
 }
