@@ -10,6 +10,7 @@ use rkyv::rancor::Error as ArchiveError;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::config::has_empty_policy;
 use super::layout::LayoutChange;
 use super::layout::availability::UNAVAILABLE;
 use super::level::Level;
@@ -161,6 +162,8 @@ const KIND_LAYOUT: u8 = 5;
 const KIND_TRANSACTIONS: u8 = 6;
 /// The nodes that new partitions avoid. Encoded as in form 1, behind a kind that releases which would not avoid them refuse.
 const KIND_UNAVAILABLE: u8 = 8;
+/// A topic with an empty `cleanup.policy`. Encoded as in form 1, behind a kind that releases which would delete its records refuse.
+const KIND_EMPTY_POLICY: u8 = 9;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,7 +206,13 @@ impl Change {
         match self {
             Self::AlterGroups { level, .. } => *level,
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
+            Self::AlterQuota(alter) if alter.names_percentage() => Level::SAFEGUARDS,
             Self::AlterQuota(_) => Level::QUOTAS,
+            Self::CreateTopic { configs, .. } | Self::AlterTopic { configs, .. }
+                if has_empty_policy(configs) =>
+            {
+                Level::SAFEGUARDS
+            }
             Self::Layout(_) => Level::LAYOUT,
             Self::AlterTopic { id: UNAVAILABLE, .. } => Level::SAFEGUARDS,
             Self::CreateTopic { name, .. } if name == TRANSACTIONS_TOPIC => Level::TRANSACTIONS,
@@ -219,8 +228,14 @@ impl Change {
     /// As a record's value.
     pub fn encode(&self) -> Vec<u8> {
         match self.clone() {
+            Self::AlterTopic { id, configs } if has_empty_policy(&configs) => record(
+                &[FORM_KINDS, KIND_EMPTY_POLICY, 1],
+                rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }),
+            ),
             Self::CreateTopic { id, name, partitions, replication_factor, configs } => {
-                let head: &[u8] = if name == TRANSACTIONS_TOPIC {
+                let head: &[u8] = if has_empty_policy(&configs) {
+                    &[FORM_KINDS, KIND_EMPTY_POLICY, 1]
+                } else if name == TRANSACTIONS_TOPIC {
                     &[FORM_KINDS, KIND_TRANSACTIONS, 1]
                 } else {
                     &[FORM_TOPICS]
@@ -251,7 +266,11 @@ impl Change {
             }
             Self::AlterAcls(alter) => record(&[FORM_KINDS, KIND_ACLS, 1], rkyv::to_bytes(&alter.request())),
             Self::Layout(change) => record(&[FORM_KINDS, KIND_LAYOUT, 1], rkyv::to_bytes(&change)),
-            Self::AlterQuota(alter) => record(&[FORM_KINDS, KIND_QUOTA, 1], rkyv::to_bytes(&alter.request())),
+            Self::AlterQuota(alter) => {
+                // Version 2 has the same layout, and may name `request_percentage`.
+                let version = if alter.names_percentage() { 2 } else { 1 };
+                record(&[FORM_KINDS, KIND_QUOTA, version], rkyv::to_bytes(&alter.request()))
+            }
             Self::AddPartitions { id, partitions } => {
                 record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::AddPartitions { id, partitions }))
             }
@@ -276,7 +295,8 @@ impl Change {
     pub fn decode(value: &[u8]) -> Result<Self, UnreadableChange> {
         let malformed = |_: ArchiveError| UnreadableChange::Malformed;
         match value {
-            [FORM_TOPICS, body @ ..] | [FORM_KINDS, KIND_TRANSACTIONS | KIND_UNAVAILABLE, 1, body @ ..] => {
+            [FORM_TOPICS, body @ ..]
+            | [FORM_KINDS, KIND_TRANSACTIONS | KIND_UNAVAILABLE | KIND_EMPTY_POLICY, 1, body @ ..] => {
                 rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed)
             }
             [FORM_MEMBERS, body @ ..] => {
@@ -296,7 +316,7 @@ impl Change {
             [FORM_KINDS, KIND_LAYOUT, 1, body @ ..] => {
                 rkyv::from_bytes(body).map(Self::Layout).map_err(malformed)
             }
-            [FORM_KINDS, KIND_QUOTA, 1, body @ ..] => {
+            [FORM_KINDS, KIND_QUOTA, 1 | 2, body @ ..] => {
                 let request = rkyv::from_bytes::<QuotaEntry, _>(body).map_err(malformed)?;
                 AlterQuota::parse(&request).map(Self::AlterQuota).map_err(|_| UnreadableChange::Malformed)
             }

@@ -232,6 +232,7 @@ fn settings_are_logged_so_that_every_node_reads_them_right() {
         controller.handle_level(level);
         let change = controller.decide(&catalog, command).ok()?.1?;
         assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+        assert_eq!(change.level() == Level::SAFEGUARDS, key == "cleanup.policy");
         let (Change::CreateTopic { configs, .. } | Change::AlterTopic { configs, .. }) = &change else {
             panic!("{change:?}")
         };

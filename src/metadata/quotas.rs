@@ -71,6 +71,7 @@ mod tests {
         let change = alter(&catalog, request(Some(50.0)), Level::SAFEGUARDS).unwrap().1.unwrap();
         assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
         catalog.apply(&change);
+        assert_eq!(catalog.level(), Level::SAFEGUARDS);
         assert_eq!(alter(&catalog, request(Some(50.0)), Level::SAFEGUARDS).unwrap().1, None);
     }
 }
