@@ -59,7 +59,10 @@ impl ShardHost {
         let mut shares: BTreeMap<ShardId, Vec<(u32, FetchPart)>> = BTreeMap::new();
         let mut parts = vec![(FetchedPart::UNHEARD, Vec::new()); request.parts.len()];
         let (api, mut has_refused) = (form.native_api(), false);
-        for (place, part) in (0_u32..).zip(request.parts) {
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        connection.fetch_order.begin(&request.parts);
+        for place in self.connections[&from.connection].fetch_order.indexes() {
+            let part = request.parts[place as usize];
             let refused =
                 api.and_then(|api| self.refuse_records(from, &api, Operation::Read, part.partition));
             if let Some(PartError { reason, .. }) = refused {
@@ -97,7 +100,7 @@ impl ShardHost {
         }));
         connection.set_fetch(Some(number));
         // Those that had something the last time share what there is room for. If others have something now, that is left out.
-        let giving = connection.giving_shards.clamp(1, shards);
+        let giving = connection.fetch_order.giving_shards.map_or(shards, |giving| giving.min(shards));
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SHARE_BYTES_MIN).min(bytes_max);
         let own = shares.remove(&self.identity.shard);
         for (shard, parts) in shares {
@@ -341,10 +344,12 @@ impl ShardHost {
     fn answer_fetch(&mut self, number: RequestNumber) {
         let Some(Waiting::Fetch(gather)) = self.requests.remove(number) else { return };
         let FetchGather { reply, mut parts, giving, bytes_max, .. } = gather;
-        self.fit(&mut parts, bytes_max);
+        self.fit(reply.key.connection, &mut parts, bytes_max);
         if let Some(connection) = self.connections.get_mut(&reply.key.connection) {
             connection.set_fetch(None);
-            connection.giving_shards = if giving > 0 { giving } else { connection.giving_shards };
+            let order = &mut connection.fetch_order;
+            order.finish(|place| parts[place as usize].0.bytes);
+            order.giving_shards = Some(giving).filter(|&giving| giving > 0).or(order.giving_shards);
         }
         self.answer_fetched(reply, parts);
     }
@@ -431,7 +436,12 @@ impl ShardHost {
             let read = self.read_memory(part, 0, part.bytes_max > 0, &mut Vec::new());
             read.ok().filter(|&bytes| bytes > 0)
         });
-        let room = here.bytes_max.saturating_sub(first_batch.unwrap_or(0));
+        // They come first, so segments get only the room that they leave.
+        let in_memory = here.parts[..first_in_segment].iter().filter_map(|(_, part)| {
+            let bytes_max = here.bytes_max.min(part.bytes_max as usize);
+            Some(part.bytes_in(self.readable(part).ok()?, bytes_max).min(bytes_max))
+        });
+        let room = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
         if room == 0 && first_batch.is_some() {
             // Reading a segment gives a batch at least, for which there is no room any more.
             self.hand_over(&here, &BTreeMap::new(), effects);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::ShardId;
 
@@ -96,8 +97,14 @@ impl Telling {
 
 impl ShardHost {
     /// Leaves out what a fetch has of its shares beyond `bytes_max`, and gives it back.
-    pub(super) fn fit(&mut self, parts: &mut [(FetchedPart, Vec<Segment>)], bytes_max: usize) {
-        let left_out = leave_out(parts, bytes_max);
+    pub(super) fn fit(
+        &mut self,
+        id: ConnectionId,
+        parts: &mut [(FetchedPart, Vec<Segment>)],
+        bytes_max: usize,
+    ) {
+        let order = self.connections.get(&id).into_iter().flat_map(|client| client.fetch_order.indexes());
+        let left_out = leave_out(parts, order, bytes_max);
         if left_out.is_empty() {
             return;
         }
@@ -118,14 +125,19 @@ impl ShardHost {
     }
 }
 
-/// Takes out what is more than `bytes_max`: parts that stand first keep theirs, and the first batch stays in any case (KIP-74).
-fn leave_out(parts: &mut [(FetchedPart, Vec<Segment>)], bytes_max: usize) -> Vec<Segment> {
+/// Takes out what is more than `bytes_max`: parts that are first in `order` keep theirs, and the first batch stays in any case (KIP-74).
+fn leave_out(
+    parts: &mut [(FetchedPart, Vec<Segment>)],
+    order: impl Iterator<Item = u32>,
+    bytes_max: usize,
+) -> Vec<Segment> {
     let mut left_out = Vec::new();
     if parts.iter().map(|(part, _)| part.bytes).sum::<usize>() <= bytes_max {
         return left_out;
     }
     let mut total = 0;
-    for (part, segments) in parts {
+    for index in order {
+        let (part, segments) = &mut parts[index as usize];
         part.bytes = 0;
         let mut is_cut = false;
         for mut segment in core::mem::take(segments) {
@@ -220,7 +232,7 @@ mod tests {
         };
         let kept = |bytes_max| {
             let mut parts = [part(0, 2), (FetchedPart::UNHEARD, Vec::new()), part(1, 3), part(0, 1)];
-            let left_out = leave_out(&mut parts, bytes_max);
+            let left_out = leave_out(&mut parts, 0..4, bytes_max);
             let left_out: usize = left_out.iter().map(|segment| segment.bytes.len()).sum();
             for (part, segments) in &parts {
                 assert_eq!(part.bytes, segments.iter().map(|segment| segment.bytes.len()).sum::<usize>());

@@ -5,6 +5,7 @@
 //! [`Form`](crate::host::reply::Form).
 
 pub(crate) mod fetch;
+pub(crate) mod fetch_order;
 pub(crate) mod fetch_post;
 pub(crate) mod gathering;
 pub(crate) mod list_offsets;
@@ -166,7 +167,7 @@ pub(crate) struct FetchRequest {
     pub(crate) bytes_min: usize,
     /// No more than that, but at least one whole batch where there is one.
     pub(crate) bytes_max: usize,
-    /// Those that stand first are given first (KIP-74).
+    /// Those that stand first are given first (KIP-74), unless they have just had their turn: see [`fetch_order`].
     pub(crate) parts: Vec<FetchPart>,
 }
 

@@ -376,4 +376,31 @@ mod tests {
             assert_eq!(answer_of_kafka(&mut node, connection), Some(vec![(0, 1, 1)]), "asked shard {shard}");
         }
     }
+
+    #[test]
+    fn a_partition_in_memory_and_one_in_segments_take_turns_under_a_cap() {
+        let records: Vec<_> = (0..30).map(record).collect();
+        let mut node = node_of((1, 2), &[&records]);
+        let (batch, connection) = (record(0), node.connect(0, Listener::Kafka));
+        let part = PartitionProduceData { index: 1, records: Records::Within(&batch) };
+        let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
+        let produce = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
+        (0..30).for_each(|_| node.send(connection, &produce.encode(7, "test", 11).into_bytes()));
+        node.take_sent(connection);
+        let part =
+            |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
+        let topic = FetchTopic { topic: "orders", partitions: vec![part(0), part(1)], ..Default::default() };
+        let max_bytes = i32::try_from(10 * batch.len()).unwrap();
+        let fetch = KafkaRequest { max_bytes, topics: vec![topic], ..Default::default() };
+        for expected in [[10, 0], [0, 10], [10, 0]] {
+            node.send(connection, &fetch.encode(7, "test", 12).into_bytes());
+            let sent = node.take_sent(connection);
+            let (_, response) = KafkaResponse::decode(&sent[kafka_frame::SIZE_BYTES..], 12).unwrap();
+            let batches = |part: &PartitionData<'_>| match part.records {
+                Records::Within(records) => told(records).len(),
+                Records::Apart(_) => panic!("{part:?}"),
+            };
+            assert_eq!(response.responses[0].partitions.iter().map(batches).collect::<Vec<_>>(), expected);
+        }
+    }
 }

@@ -23,6 +23,7 @@ use super::requester::Requester;
 use super::stages::ProduceTimes;
 use crate::access::quotas::standing::Standing;
 use crate::access::session::Admission;
+use crate::data::fetch_order::FetchOrder;
 
 /// Requests of one connection that may wait for their answers.
 const ANSWERS_MAX: usize = 256;
@@ -99,8 +100,8 @@ pub struct Connection {
     /// Records were sent since it last received something: its client may not have taken them.
     has_sent_records: bool,
     records_bytes_max: usize,
-    /// Shards that had records for its last fetch that was given any.
-    pub(crate) giving_shards: usize,
+    /// Which partitions its fetches serve first.
+    pub(crate) fetch_order: FetchOrder,
     /// Its Kafka client was told the versions of before all nodes had transactions.
     pub(crate) has_older_versions: bool,
     /// How far its client has come with saying who it is.
@@ -137,7 +138,7 @@ impl Connection {
             sending_until: Mono(0),
             has_sent_records: false,
             records_bytes_max: FIRST_RECORDS_BYTES,
-            giving_shards: usize::MAX,
+            fetch_order: FetchOrder::default(),
             has_older_versions: false,
             admission: Admission::default(),
             standing: Standing::default(),

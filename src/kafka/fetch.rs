@@ -270,7 +270,7 @@ mod tests {
             fetched(&answer.read()).iter().map(|(.., bases)| bases.len()).collect::<Vec<_>>()
         };
         assert_eq!(batches(4_000), [1, 1, 1, 0, 0, 0, 0, 0]);
-        assert_eq!(batches(10), [1, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(batches(10), [0, 0, 0, 1, 0, 0, 0, 0], "the next one has its turn");
         assert_eq!(batches(i32::MAX), [1; 8]);
     }
 

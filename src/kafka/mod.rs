@@ -32,6 +32,8 @@ mod disk_room;
 mod elect_leaders;
 mod end_txn;
 mod errors;
+#[cfg(test)]
+mod fairness_tests;
 mod fetch;
 mod find_coordinator;
 mod form;

@@ -1,0 +1,113 @@
+//! The order in which the partitions of a fetch are served, so that none starves when responses are capped.
+//!
+//! A capped response goes to the partitions that come first (KIP-74). A client cannot always make that fair: it may keep its order, or
+//! rotate in step with the responses that a quota leaves empty. So each connection keeps a queue, as Kafka does in a fetch session: a
+//! partition that has had its turn goes to the back.
+
+use std::collections::BTreeMap;
+
+use ringmain_wire::ids::PartitionId;
+
+use super::FetchPart;
+
+/// The queue of one connection, which has one fetch at a time.
+#[derive(Debug, Default)]
+pub(crate) struct FetchOrder {
+    /// The number of each partition's last turn. A partition that is missing goes before all others.
+    last_turns: BTreeMap<PartitionId, u64>,
+    turns: u64,
+    /// The most partitions that one fetch has named. At most twice as many turns are remembered.
+    partitions_max: usize,
+    /// The fetch under way, in serving order: each partition with its index in the request.
+    serving: Vec<(u32, PartitionId)>,
+    /// Shards that had records for the last fetch that got any.
+    pub(super) giving_shards: Option<usize>,
+}
+
+impl FetchOrder {
+    /// Orders the parts of a new fetch: the one whose last turn is longest ago first, and otherwise as in the request.
+    pub(super) fn begin(&mut self, parts: &[FetchPart]) {
+        self.partitions_max = self.partitions_max.max(parts.len());
+        self.serving.clear();
+        self.serving.extend((0..).zip(parts.iter().map(|part| part.partition)));
+        self.serving.sort_by_cached_key(|(_, partition)| self.last_turns.get(partition).copied());
+    }
+
+    /// The indexes of the request's parts, in serving order.
+    pub(super) fn indexes(&self) -> impl Iterator<Item = u32> {
+        self.serving.iter().map(|&(index, _)| index)
+    }
+
+    /// Records who has had a turn, given the bytes that the response has for each index.
+    ///
+    /// The first partition with records has, and goes to the very back: so one that gets nothing is first sooner or later, which a batch
+    /// above the limits needs. One that got less than half of the largest amount may have had only the leftover, and keeps its position.
+    pub(super) fn finish(&mut self, bytes_at: impl Fn(u32) -> usize) {
+        let largest = self.indexes().map(&bytes_at).max().unwrap_or(0);
+        let mut served = self.serving.iter().filter(|&&(index, _)| bytes_at(index) > 0);
+        let Some(first) = served.next().filter(|_| self.partitions_max > 1) else { return };
+        for &(_, partition) in served.filter(|&&(index, _)| 2 * bytes_at(index) >= largest).chain([first]) {
+            self.turns += 1;
+            self.last_turns.insert(partition, self.turns);
+        }
+        if self.last_turns.len() > 2 * self.partitions_max {
+            let mut turns: Vec<u64> = self.last_turns.values().copied().collect();
+            let forgotten = turns.len() - self.partitions_max;
+            let oldest_kept = *turns.select_nth_unstable(forgotten).1;
+            self.last_turns.retain(|_, turn| *turn >= oldest_kept);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::partition::Isolation;
+    use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+
+    use super::*;
+
+    fn parts(indexes: core::ops::Range<u32>) -> Vec<FetchPart> {
+        let part = |index| FetchPart {
+            partition: PartitionId::new(TopicId([1; 16]), PartitionIndex(index)),
+            offset: Offset::ZERO,
+            bytes_max: u32::MAX,
+            leader_epoch: LeaderEpoch(-1),
+            from_leader: true,
+            isolation: Isolation::Uncommitted,
+        };
+        indexes.map(part).collect()
+    }
+
+    /// The bytes that each partition gets of 120 responses, if the first ones in serving order get `amounts`.
+    fn totals(partitions: u32, amounts: &[usize]) -> Vec<usize> {
+        let (mut order, mut totals) = (FetchOrder::default(), vec![0; partitions as usize]);
+        for _ in 0..120 {
+            order.begin(&parts(0..partitions));
+            let given: BTreeMap<u32, usize> = order.indexes().zip(amounts.iter().copied()).collect();
+            order.finish(|index| given.get(&index).copied().unwrap_or(0));
+            given.iter().for_each(|(&index, bytes)| totals[index as usize] += bytes);
+        }
+        totals
+    }
+
+    #[test]
+    fn no_partition_lives_on_leftovers() {
+        for amounts in [&[100][..], &[100, 1], &[100, 60], &[100, 100, 1], &[100, 1, 100, 1]] {
+            for partitions in 2..=9 {
+                let totals = totals(partitions, amounts);
+                let (least, most) = (totals.iter().min().unwrap(), totals.iter().max().unwrap());
+                assert!(3 * least >= *most, "{amounts:?}: {totals:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn partitions_that_are_no_longer_fetched_are_forgotten() {
+        let mut order = FetchOrder::default();
+        for first in 0..100 {
+            order.begin(&parts(3 * first..3 * first + 3));
+            order.finish(|_| 1);
+            assert!((3..=6).contains(&order.last_turns.len()), "{order:?}");
+        }
+    }
+}
