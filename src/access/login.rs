@@ -9,6 +9,7 @@ use ringmain_client::scram::{Mechanism, Nonces};
 use super::certificates::UserRules;
 use super::plain::PlainLogin;
 use super::scram::{Challenge, Credentials, Opening, Refusal};
+use super::throttle::LoginThrottle;
 use super::users::Users;
 use super::vouching::Voucher;
 
@@ -65,12 +66,21 @@ pub(crate) struct Logins {
     pub(crate) lifetime: Option<Duration>,
     /// What the gateway of this node has, if it has one.
     pub(crate) voucher: Option<Voucher>,
+    /// Shared with the other shards and the gateway through the voucher.
+    pub(crate) throttle: Arc<LoginThrottle>,
 }
 
 impl Logins {
     /// `secret` has to be new with each start, and different on each shard.
     pub(crate) fn new(demand: Demand, secret: &[u8; 32]) -> Self {
-        Self { demand, nonces: Nonces::new(secret), certificates: None, lifetime: None, voucher: None }
+        Self {
+            demand,
+            nonces: Nonces::new(secret),
+            certificates: None,
+            lifetime: None,
+            voucher: None,
+            throttle: Arc::default(),
+        }
     }
 
     /// The same; encrypted clients are asked for certificates, which say by these rules who they are.
@@ -85,7 +95,7 @@ impl Logins {
 
     /// The same where whoever has `voucher` speaks for others.
     pub(crate) fn with_voucher(self, voucher: Voucher) -> Self {
-        Self { voucher: Some(voucher), ..self }
+        Self { throttle: Arc::clone(&voucher.throttle), voucher: Some(voucher), ..self }
     }
 }
 
@@ -152,6 +162,14 @@ impl Login {
         }
     }
 
+    /// The user that the client claims to be, once it has named one.
+    pub(crate) fn user(&self) -> Option<Arc<str>> {
+        match self {
+            Self::None | Self::Begun(_) => None,
+            Self::Challenged(_, user, _) | Self::Checking(user, _) => Some(Arc::clone(user)),
+        }
+    }
+
     /// The next message of the client. Where it fails, the login is over.
     ///
     /// # Errors
@@ -187,9 +205,7 @@ impl Login {
             }
             Self::Begun(Way::Plain) => {
                 let PlainLogin { user, password } = PlainLogin::parse(message).ok_or(Refusal::Malformed)?;
-                let known = users.get(user).and_then(|known| known.logins.values().next());
-                let credentials =
-                    known.cloned().unwrap_or_else(|| users.credentials(user, Mechanism::Sha256));
+                let credentials = users.newest_credentials(user);
                 *self = Self::Checking(user.into(), credentials.clone());
                 Ok(Step::Check(PasswordCheck { credentials, password: password.to_owned() }))
             }

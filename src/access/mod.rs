@@ -8,8 +8,10 @@ pub mod quotas;
 pub mod scram;
 pub mod users;
 
+pub(crate) mod failure_log;
 pub(crate) mod seats;
 pub(crate) mod session;
+pub(crate) mod throttle;
 pub(crate) mod vouching;
 
 mod distinguished_name;

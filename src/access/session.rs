@@ -24,6 +24,8 @@ pub(crate) struct Admission {
     pub(crate) session: Option<Session>,
     /// It was refused, and has until then to hear of it.
     pub(crate) leaves_at: Option<Mono>,
+    /// Rights have changed since its running fetch was authorized, so the response carries no records.
+    pub(crate) is_fetch_void: bool,
 }
 
 impl Admission {
@@ -35,7 +37,7 @@ impl Admission {
         if self.session.as_ref().is_some_and(|before| before.user != session.user) {
             return Err(Refusal::OtherUser);
         }
-        *self = Self { session: Some(session), ..Self::default() };
+        *self = Self { session: Some(session), is_fetch_void: self.is_fetch_void, ..Self::default() };
         Ok(())
     }
 

@@ -133,8 +133,17 @@ impl AlterUser {
     }
 
     /// What the user is then.
+    ///
+    /// Replacing the password of one mechanism removes the credentials of the other, which still accept the old password. Adding a
+    /// mechanism removes nothing. So a tool that sets one mechanism after the other ends up with both.
     pub(crate) fn apply(&self, user: &User) -> User {
         let mut user = user.clone();
+        let replaces = |(mechanism, new): &(Mechanism, Option<Credentials>)| {
+            user.logins.get(mechanism).zip(new.as_ref()).is_some_and(|(old, new)| old != new)
+        };
+        if self.logins.iter().any(replaces) {
+            user.logins.clear();
+        }
         user.is_super = self.is_super.unwrap_or(user.is_super);
         for (mechanism, credentials) in &self.logins {
             match credentials {
@@ -150,6 +159,8 @@ impl AlterUser {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
     by_name: BTreeMap<String, User>,
+    /// The mechanism whose password was set last, by user.
+    newest: BTreeMap<String, Mechanism>,
     /// What passwords of users are made up with that do not exist: the same on all nodes, and known to nobody else.
     secret: Secret,
 }
@@ -187,6 +198,15 @@ impl Users {
         kept.cloned().unwrap_or_else(|| Credentials::invented(mechanism, name, &self.secret.0))
     }
 
+    /// The credentials for PLAIN and HTTP, which name no mechanism: those of the password that was set last.
+    pub(crate) fn newest_credentials(&self, name: &str) -> Credentials {
+        let logins = self.get(name).map(|user| &user.logins);
+        let newest = logins.and_then(|logins| {
+            self.newest.get(name).and_then(|mechanism| logins.get(mechanism)).or(logins.values().next())
+        });
+        newest.cloned().unwrap_or_else(|| self.credentials(name, Mechanism::Sha256))
+    }
+
     /// The secret that goes with the next change: one for ever, which `chance` makes.
     pub(crate) fn secret_with(&self, chance: &[u8]) -> Secret {
         if self.secret.0.is_empty() { Secret(chance.to_vec()) } else { self.secret.clone() }
@@ -202,8 +222,12 @@ impl Users {
         if self.secret.0.is_empty() {
             self.secret = secret.clone();
         }
+        if let Some(changed) = user.logins.values().find(|credentials| !self.keeps(name, credentials)) {
+            self.newest.insert(name.to_owned(), changed.mechanism());
+        }
         if user.is_gone() {
             self.by_name.remove(name);
+            self.newest.remove(name);
         } else {
             self.by_name.insert(name.to_owned(), user.clone());
         }
@@ -255,5 +279,29 @@ mod tests {
         // The first user may go: what was made up stays.
         users.set("ann", &User::default(), &users.secret_with(b"another"));
         assert_eq!(made_up, users.credentials("bob", Mechanism::Sha256));
+    }
+
+    /// Sets the password of one mechanism, as Kafka's tools do. Returns which password is accepted with SHA-256, SHA-512 and PLAIN.
+    fn set(users: &mut Users, mechanism: Mechanism, password: &str) -> [Option<&'static str>; 3] {
+        let credentials = Credentials::of_password(mechanism, password, b"salt".to_vec(), 4_096);
+        let alter = AlterUser { logins: vec![(mechanism, credentials)], ..AlterUser::default() };
+        let user = alter.apply(&users.get("ann").cloned().unwrap_or_default());
+        users.set("ann", &user, &Secret::default());
+        let [sha256, sha512] = [Mechanism::Sha256, Mechanism::Sha512].map(|it| users.credentials("ann", it));
+        [sha256, sha512, users.newest_credentials("ann")]
+            .map(|credentials| ["old", "new"].into_iter().find(|password| credentials.accept(password)))
+    }
+
+    #[test]
+    fn a_replaced_password_ends_for_every_mechanism_and_both_can_be_set_in_turn() {
+        let (old, new) = (Some("old"), Some("new"));
+        let mut users = Users::default();
+        assert_eq!(set(&mut users, Mechanism::Sha256, "old"), [old, None, old]);
+        assert_eq!(set(&mut users, Mechanism::Sha512, "old"), [old; 3]);
+        assert_eq!(set(&mut users, Mechanism::Sha512, "old"), [old; 3], "a retry changes nothing");
+        assert_eq!(set(&mut users, Mechanism::Sha512, "new"), [None, new, new]);
+        assert_eq!(set(&mut users, Mechanism::Sha256, "new"), [new; 3]);
+        assert_eq!(set(&mut users, Mechanism::Sha256, "old"), [old, None, old]);
+        assert_eq!(set(&mut users, Mechanism::Sha512, "new"), [old, new, new], "PLAIN takes the newer one");
     }
 }

@@ -1,9 +1,13 @@
 //! How the HTTP gateway of a node shows its shards that it may speak for others.
 
 use core::fmt;
+use core::sync::atomic::AtomicU64;
+use core::sync::atomic::Ordering::SeqCst;
 use std::sync::Arc;
 
 use ring::hmac;
+
+use super::throttle::LoginThrottle;
 
 /// The topic in which the gateway keeps which requests were carried out. It is the node's own.
 pub(crate) const KEYS_TOPIC: &str = "__idempotency_keys";
@@ -11,23 +15,54 @@ pub(crate) const KEYS_TOPIC: &str = "__idempotency_keys";
 /// What the gateway calls itself in its hello. That proves nothing, and only gets it the chance to show its secret.
 pub(crate) const GATEWAY_NAME: &str = concat!("ringmain-http/", env!("CARGO_PKG_VERSION"));
 
-/// Bytes that are drawn at each start, and that only the threads of this process have.
+/// Length of the secret.
+const SECRET_BYTES: usize = 32;
+
+/// What the gateway and the shards of a node share for logins: a secret that is drawn at each start and never leaves the process, and the
+/// state that all ports have in common.
 #[derive(Clone)]
-pub(crate) struct Voucher(Arc<[u8; 32]>);
+pub(crate) struct Voucher {
+    secret: Arc<[u8; SECRET_BYTES]>,
+    password_changes: Arc<AtomicU64>,
+    pub(crate) throttle: Arc<LoginThrottle>,
+}
 
 impl Voucher {
     /// `secret` has to be new with each start.
-    pub(crate) fn new(secret: [u8; 32]) -> Self {
-        Self(Arc::new(secret))
+    pub(crate) fn new(secret: [u8; SECRET_BYTES]) -> Self {
+        let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"throttle");
+        let seed = u64::from_le_bytes(*seed.as_ref().first_chunk().expect("a digest of 256 bits"));
+        let throttle = Arc::new(LoginThrottle::new(seed));
+        Self { secret: Arc::new(secret), password_changes: Arc::default(), throttle }
     }
 
-    /// What is said to the shards.
-    pub(crate) fn secret(&self) -> &[u8] {
-        &*self.0
+    /// What the gateway sends to vouch for a caller: the secret, followed by the stamp of the caller's password if it has shown one.
+    pub(crate) fn proof(&self, stamp: Option<&[u8]>) -> Vec<u8> {
+        [self.secret(), stamp.unwrap_or_default()].concat()
+    }
+
+    /// Checks a [`proof`](Self::proof). Returns its stamp, which may be empty, or `None` if the secret is wrong.
+    pub(crate) fn check_proof<'a>(&self, proof: &'a [u8]) -> Option<&'a [u8]> {
+        let (secret, stamp) = proof.split_at_checked(SECRET_BYTES)?;
+        self.is_known_by(secret).then_some(stamp)
+    }
+
+    /// A shard has applied the change of a password.
+    pub(crate) fn note_password_change(&self) {
+        self.password_changes.fetch_add(1, SeqCst);
+    }
+
+    /// Rises with every change of a password, so that the gateway knows when its cache is stale.
+    pub(crate) fn password_changes(&self) -> u64 {
+        self.password_changes.load(SeqCst)
+    }
+
+    fn secret(&self) -> &[u8] {
+        &*self.secret
     }
 
     /// Whether somebody who says that has it, too. Takes as long whatever is said.
-    pub(crate) fn is_known_by(&self, said: &[u8]) -> bool {
+    fn is_known_by(&self, said: &[u8]) -> bool {
         hmac::verify(&self.key(), said, hmac::sign(&self.key(), self.secret()).as_ref()).is_ok()
     }
 
@@ -60,9 +95,9 @@ mod tests {
     #[test]
     fn only_who_has_the_secret_vouches() {
         let voucher = Voucher::new([7; 32]);
-        assert!(voucher.is_known_by(&[7; 32]));
+        assert_eq!(voucher.check_proof(&voucher.proof(Some(b"stamp"))), Some(&b"stamp"[..]));
         for said in [&[7; 31][..], &[], &[8; 32]] {
-            assert!(!voucher.is_known_by(said), "{said:?}");
+            assert_eq!(voucher.check_proof(said), None, "{said:?}");
         }
         assert_eq!(format!("{voucher:?}"), "Voucher");
     }

@@ -2,7 +2,7 @@
 
 use core::convert::Infallible;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::broker::Broker;
+use super::connections::Party;
 use super::messages::{Producers, Ways};
 use super::problem::Problem;
 use super::traffic::now;
@@ -31,8 +32,8 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
 pub(super) struct Who {
     /// The user that he has proved to be.
     pub(super) user: Option<Arc<str>>,
-    /// By a certificate, and not by a password.
-    pub(super) has_certificate: bool,
+    /// Stands for the password that proved it; `None` with a certificate. The shards refuse the caller once the password has changed.
+    pub(super) password_stamp: Option<Vec<u8>>,
     pub(super) address: IpAddr,
 }
 
@@ -40,6 +41,7 @@ pub(super) struct Who {
 #[derive(Debug)]
 pub(super) struct Caller {
     pub(super) user: Option<Arc<str>>,
+    pub(super) party: Party,
     pub(super) broker: Broker,
     /// The same for what the node knows by itself. Answers keep the order of questions, and what other nodes are asked for takes longer.
     pub(super) here: Broker,
@@ -60,25 +62,26 @@ pub(super) struct Door {
 impl Door {
     /// The node itself, which looks after its own health and journals, and never does what somebody else asks for.
     pub(super) fn open_for_node(&self) -> Caller {
-        self.open(None, None)
+        self.open(None, &Who { user: None, password_stamp: None, address: Ipv4Addr::LOCALHOST.into() })
     }
 
-    fn open_for(&self, Who { user, has_certificate, address }: &Who) -> Caller {
+    fn open_for(&self, who: &Who) -> Caller {
         let caller = VouchedCaller {
-            address: octets(*address),
-            user: user.as_deref().map(str::to_owned),
-            has_certificate: *has_certificate,
+            address: octets(who.address),
+            user: who.user.as_deref().map(str::to_owned),
+            has_certificate: who.user.is_some() && who.password_stamp.is_none(),
         };
-        self.open(Some(caller), user.clone())
+        self.open(Some(caller), who)
     }
 
-    fn open(&self, caller: Option<VouchedCaller>, user: Option<Arc<str>>) -> Caller {
+    fn open(&self, caller: Option<VouchedCaller>, Who { user, password_stamp, address }: &Who) -> Caller {
         let is_turned_away = watch::Sender::new(false);
-        let request = VouchRequest { secret: Hidden(self.voucher.secret().to_vec()), caller };
+        let request = VouchRequest { secret: Hidden(self.voucher.proof(password_stamp.as_deref())), caller };
         let security = self.tls.clone().map(Security::from).unwrap_or_default();
         let security = security.speaking_for(request, is_turned_away.clone());
         Caller {
-            user,
+            user: user.clone(),
+            party: Party::of(user.as_ref(), *address),
             broker: Broker::at(self.native, security.clone()),
             here: Broker::at(self.native, security),
             producers: Producers::default(),
@@ -184,8 +187,6 @@ impl<S: Sync> FromRequestParts<S> for By {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     fn callers() -> Callers {
@@ -194,7 +195,7 @@ mod tests {
     }
 
     fn who(user: Option<&str>, number: u32) -> Who {
-        Who { user: user.map(Arc::from), has_certificate: false, address: Ipv4Addr::from(number).into() }
+        Who { user: user.map(Arc::from), password_stamp: None, address: Ipv4Addr::from(number).into() }
     }
 
     #[test]

@@ -1,6 +1,9 @@
-//! The gateway's wall clock.
+//! The gateway's wall clock, and the clock that it shares with the shards.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use ringmain_shard::time::Mono;
+use rustix::time::{ClockId, clock_gettime};
 
 /// Milliseconds since 1970, as records carry them.
 #[expect(
@@ -10,4 +13,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(super) fn now_ms() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// The time on the shards' monotonic clock.
+pub(super) fn monotonic() -> Mono {
+    Mono(0)
+        + Duration::try_from(clock_gettime(ClockId::Monotonic)).expect("the monotonic clock starts at boot")
 }

@@ -17,8 +17,10 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use tokio::time::sleep;
 
+use super::connections::{self, Connection};
 use super::link::Link;
 use super::problem::Problem;
+use super::traffic::now;
 
 /// A question is answered within this time after its client sends no more. Longer waits are for clients that are there: one that is gone
 /// looks the same.
@@ -29,9 +31,12 @@ pub(super) async fn answer(
     router: TowerToHyperService<Router>,
     request: Request<Incoming>,
     link: Link,
+    connection: Arc<Connection>,
 ) -> Response<Body> {
     let only_asks = request.method().is_safe();
     let is_whole = Arc::new(AtomicBool::new(request.body().is_end_stream()));
+    connection
+        .begin_request(now(), connections::Request { is_safe: only_asks, is_whole: Arc::clone(&is_whole) });
     let request = request.map(|body| Question { body, is_whole: Arc::clone(&is_whole) });
     let is_gone = async {
         link.sends_no_more().await;
@@ -47,7 +52,9 @@ pub(super) async fn answer(
         // What follows is no other request. The client may stop sending, and is not to use the connection again.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    if response.body().size_hint().exact().is_some() {
+    let is_stream = response.body().size_hint().exact().is_none();
+    connection.end_request(now(), is_stream);
+    if !is_stream {
         return response;
     }
     let is_over = Box::pin(async move { link.sends_no_more().await });
@@ -188,20 +195,6 @@ mod tests {
             client.write_all(&body).await.unwrap();
             let answer = read(&mut client).await;
             assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("connection: close"), "{answer:?}");
-        });
-    }
-
-    #[test]
-    fn a_client_for_whom_there_is_no_room_is_told_so_after_all_that_it_sends() {
-        converse(Router::new(), |address| async move {
-            let mut others = Vec::new();
-            for _ in 0..CONNECTIONS_MAX {
-                others.push(TcpStream::connect(address).await.unwrap());
-            }
-            let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_all(&vec![b'x'; 32 << 20]).await.unwrap();
-            let answer = read(&mut client).await;
-            assert!(answer.starts_with("HTTP/1.1 503"), "{answer:?}");
         });
     }
 

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_core::Stream;
 use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::App;
@@ -24,6 +24,7 @@ use super::coding::prefers;
 use super::problem::Problem;
 use super::room::{AnswerRoom, SMALL_BYTES_MAX};
 use super::server::closed;
+use super::streams::StreamPermit;
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 /// How often a document is looked at.
@@ -131,7 +132,7 @@ pub(super) struct Events {
     closing: watch::Receiver<bool>,
     /// Whose they are: nothing follows when he is served no longer.
     caller: Arc<Caller>,
-    _place: OwnedSemaphorePermit,
+    _place: StreamPermit,
 }
 
 impl Events {
@@ -140,8 +141,7 @@ impl Events {
     /// # Errors
     /// When there are too many already: they must leave connections to others.
     pub(super) fn open(app: &App, caller: Arc<Caller>) -> Result<(Self, Response), Problem> {
-        let place = Arc::clone(&app.streams).try_acquire_owned();
-        let place = place.map_err(|_| Problem::unavailable("there are too many open streams"))?;
+        let place = app.streams.acquire(&caller.party)?;
         let (sender, receiver) = mpsc::channel(EVENTS_MAX);
         let headers =
             [("content-type", EVENT_STREAM), ("cache-control", "no-store"), ("x-accel-buffering", "no")];

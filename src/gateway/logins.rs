@@ -11,9 +11,10 @@ use axum::response::{IntoResponse, Response};
 
 use super::App;
 use super::callers::{By, Caller, Who};
+use super::connections::Party;
 use super::console::{Sessions, is_for_anybody};
 use super::guard::is_of_console;
-use super::passwords::{Basic, Passwords, Slot, confirm, refusal};
+use super::passwords::{Basic, Passwords, Right, refusal};
 use super::problem::Problem;
 use super::server::Sender;
 use super::traffic::{is_probe, now};
@@ -46,8 +47,13 @@ impl Logins {
     ///
     /// # Errors
     /// When it is not, or cannot be checked now.
-    pub(super) async fn check(&self, node: &Caller, address: IpAddr, login: &Basic) -> Result<Slot, Problem> {
-        self.passwords.check(node.broker.client().await?, address, login).await
+    pub(super) async fn check(
+        &self,
+        node: &Caller,
+        sender: &Sender,
+        login: &Basic,
+    ) -> Result<Right, Problem> {
+        self.passwords.check(node.broker.client().await?, sender, login).await
     }
 }
 
@@ -67,8 +73,11 @@ pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response 
 }
 
 async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response {
-    let sender: Option<&Sender> = request.extensions().get();
-    let caller = match identify(app, sender, request.method(), request.headers()).await {
+    let Some(sender) = request.extensions().get::<Sender>() else { return Problem::bug().into_response() };
+    let admitted = identify(app, sender, request.method(), request.headers()).await.and_then(|who| {
+        sender.connection.admit(now(), Party::of(who.user.as_ref(), sender.address)).map(|()| who)
+    });
+    let caller = match admitted {
         Ok(who) => app.callers.find(who),
         Err(problem) => return problem.into_response(),
     };
@@ -84,38 +93,33 @@ async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response 
     {
         return response;
     }
-    refusal("this user can no longer log in").into_response()
+    refusal("this user was deleted, or its password has changed").into_response()
 }
 
 /// Whom a request comes from.
 ///
 /// # Errors
 /// When it does not say so and has to, or cannot prove it.
-async fn identify(
-    app: &App,
-    sender: Option<&Sender>,
-    method: &Method,
-    headers: &HeaderMap,
-) -> Result<Who, Problem> {
-    let address = sender.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |sender| sender.address.to_canonical());
-    let nobody = Who { user: None, has_certificate: false, address };
+async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderMap) -> Result<Who, Problem> {
+    let address = sender.address.to_canonical();
+    let nobody = Who { user: None, password_stamp: None, address };
     if !app.logins.are_possible() {
         // Nobody is told apart, so all share their connections.
         return Ok(Who { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..nobody });
     }
     if is_of_console(method, headers)
-        && let Some(user) = find_session(app, address, headers).await?
+        && let Some((user, right)) = find_session(app, address, headers).await?
     {
-        return Ok(Who { user: Some(user), ..nobody });
+        return Ok(Who { user: Some(user), password_stamp: Some(right.stamp.0), address });
     }
     if let Some(login) = Basic::of(headers)? {
-        app.logins.check(&app.porter, address, &login).await?;
-        return Ok(Who { user: Some(login.user.into()), ..nobody });
+        let right = app.logins.check(&app.porter, sender, &login).await?;
+        return Ok(Who { user: Some(login.user.into()), password_stamp: Some(right.stamp.0), address });
     }
-    if let Some(user) = sender.and_then(|sender| sender.user.clone()) {
-        return Ok(Who { user: Some(user), has_certificate: true, address });
+    if sender.user.is_some() {
+        return Ok(Who { user: sender.user.clone(), ..nobody });
     }
-    let is_asked = app.logins.asks_certificates && sender.is_some_and(|sender| sender.is_encrypted);
+    let is_asked = app.logins.asks_certificates && sender.is_encrypted;
     if app.logins.demand == Demand::Required || is_asked {
         let detail = "this broker serves nobody who has not logged in: send a name and a password";
         return Err(refusal(detail));
@@ -127,11 +131,16 @@ async fn identify(
 ///
 /// # Errors
 /// When he is no longer who he was, or that cannot be said now.
-async fn find_session(app: &App, address: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, Problem> {
+async fn find_session(
+    app: &App,
+    address: IpAddr,
+    headers: &HeaderMap,
+) -> Result<Option<(Arc<str>, Right)>, Problem> {
     let Some(session) = app.logins.sessions.find(now(), headers) else { return Ok(None) };
     let porter = app.porter.broker.client().await?;
-    match confirm(porter, address, (&session.user, ""), &session.password).await {
-        Ok(()) => Ok(Some(session.user)),
+    let mut cached = session.password.lock().await;
+    match app.logins.passwords.confirm(porter, address, (&session.user, ""), &mut cached).await {
+        Ok(right) => Ok(Some((Arc::clone(&session.user), right))),
         Err(problem) => {
             if !problem.is_passing() {
                 app.logins.sessions.end(headers);

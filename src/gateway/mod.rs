@@ -10,6 +10,7 @@ mod callers;
 mod clock;
 mod cluster;
 mod coding;
+mod connections;
 mod console;
 mod entrance;
 mod exchange;
@@ -32,6 +33,7 @@ mod routes;
 mod server;
 mod sizes;
 mod socket;
+mod streams;
 #[cfg(test)]
 mod testing;
 mod topics;
@@ -44,7 +46,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use self::body::BodyRoom;
 use self::callers::{Caller, Callers, Door};
@@ -57,6 +59,7 @@ pub(crate) use self::port::Port;
 use self::rate::Rate;
 use self::room::AnswerRoom;
 use self::sizes::Sizes;
+use self::streams::Streams;
 use self::traffic::Traffic;
 use crate::access::certificates::UserRules;
 use crate::access::login::Demand;
@@ -118,8 +121,7 @@ struct App {
     body_room: BodyRoom,
     answer_room: AnswerRoom,
     once: Once,
-    /// Room for streams of events: they must leave connections to others.
-    streams: Arc<Semaphore>,
+    streams: Arc<Streams>,
     names: Names,
     rate: Option<Mutex<Rate>>,
     data_dir: PathBuf,
@@ -155,7 +157,7 @@ impl App {
             body_room: BodyRoom::of(BODY_BYTES_MAX),
             answer_room: AnswerRoom::of(ANSWER_BYTES_MAX),
             once: Once::default(),
-            streams: Arc::new(Semaphore::new(connections_max / 2)),
+            streams: Streams::new(connections_max),
             names: Names::of_this_host(names),
             rate: rate.map(|rate| Mutex::new(Rate::of(rate))),
             data_dir,

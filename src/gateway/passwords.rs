@@ -13,14 +13,17 @@ use base64::engine::general_purpose::STANDARD;
 use ringmain_client::{Client, ErrorCode};
 use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse, Hidden};
 use serde::Deserialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::callers::octets;
+use super::clock::monotonic;
 use super::problem::Problem;
+use super::server::Sender;
 use super::traffic::now;
+use crate::access::throttle::REJECTION_DELAY;
 use crate::access::vouching::Voucher;
 
-/// For how long nobody asks whether a password still is the right one.
+/// For how long nobody asks whether a password still is the right one, unless some password changes.
 const RIGHT_FOR: Duration = Duration::from_secs(1);
 /// Right ones that are remembered.
 const REMEMBERED_MAX: usize = 1_000;
@@ -81,12 +84,14 @@ pub(super) struct Passwords {
 pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Right>>>;
 
 /// A password that was right.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Right {
     /// Until then nobody asks.
     until: Instant,
+    /// [`Voucher::password_changes`] before it was checked.
+    changes: u64,
     /// With this the broker sees at once whether it still is.
-    stamp: Hidden,
+    pub(super) stamp: Hidden,
 }
 
 impl Passwords {
@@ -95,22 +100,106 @@ impl Passwords {
     }
 
     /// Whether that is the user's password. The broker is asked through `node`, and counts those that are wrong. What is given says later
-    /// whether it [still is](confirm).
+    /// whether it [still is](Self::confirm).
+    ///
+    /// Cached passwords pass the throttle too, or the cache would answer any number of guesses. Only a connection that repeats its last
+    /// successful login is exempt.
     ///
     /// # Errors
     /// When it is not, or cannot be checked now.
-    pub(super) async fn check(&self, node: &Client, address: IpAddr, login: &Basic) -> Result<Slot, Problem> {
+    pub(super) async fn check(
+        &self,
+        node: &Client,
+        sender: &Sender,
+        login: &Basic,
+    ) -> Result<Right, Problem> {
         let Basic { user, password } = login;
         if user.len() + password.len() > BYTES_MAX {
             return Err(refusal("the name or the password is too long"));
         }
         let digest = self.voucher.digest(&[user.as_bytes(), password.as_bytes()]).as_ref().to_vec();
+        let last_login = || sender.connection.last_login.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_repeat = last_login().take().is_some_and(|last| last == digest);
         let slot = self.find(&digest);
-        let confirmed = confirm(node, address, (user, password), &slot).await;
-        if confirmed.as_ref().is_err_and(|problem| !problem.is_passing()) {
+        let mut cached = slot.lock().await;
+        let confirming = self.confirm(node, sender.address, (user, password), &mut cached);
+        let (checked, delay) = if is_repeat {
+            (confirming.await, Duration::ZERO)
+        } else {
+            self.throttle(sender.address, user, confirming).await
+        };
+        if cached.is_none() {
             self.lock().remove(&digest);
         }
-        confirmed.map(|()| slot)
+        drop(cached);
+        if checked.is_ok() {
+            *last_login() = Some(digest);
+        } else if !delay.is_zero() {
+            sleep(delay).await;
+        }
+        checked
+    }
+
+    /// Runs a password check if the throttle admits it. Returns what the client is to hear, and after what delay.
+    async fn throttle(
+        &self,
+        address: IpAddr,
+        user: &str,
+        check: impl Future<Output = Result<Right, Problem>>,
+    ) -> (Result<Right, Problem>, Duration) {
+        let Some(attempt) = self.voucher.throttle.admit(monotonic(), user, Some(address)) else {
+            let detail = "too many logins have failed, so the password was not checked; try again";
+            let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail);
+            return (Err(problem.retry_after(REJECTION_DELAY)), REJECTION_DELAY);
+        };
+        let checked = check.await;
+        let delay = match &checked {
+            Ok(_) => {
+                attempt.succeed();
+                Duration::ZERO
+            }
+            // It stays charged: a node whose metadata is not current may say this of a wrong password.
+            Err(problem) if problem.is_passing() => Duration::ZERO,
+            Err(_) => attempt.fail(),
+        };
+        (checked, delay)
+    }
+
+    /// Whether a password is right, or still is if `cached` says that it was. That needs no password.
+    ///
+    /// # Errors
+    /// When it is not, or cannot be checked now.
+    pub(super) async fn confirm(
+        &self,
+        node: &Client,
+        address: IpAddr,
+        (user, password): (&str, &str),
+        cached: &mut Option<Right>,
+    ) -> Result<Right, Problem> {
+        let changes = self.voucher.password_changes();
+        if let Some(right) = cached.as_ref().filter(|right| now() < right.until && right.changes == changes) {
+            return Ok(right.clone());
+        }
+        let wrong = || refusal("the user or the password is wrong");
+        let stamp = cached.as_ref().map(|right| right.stamp.clone());
+        if password.is_empty() && stamp.is_none() {
+            // Nobody has that one.
+            return Err(wrong());
+        }
+        let (user, password) = (user.to_owned(), Hidden(password.as_bytes().to_vec()));
+        match node
+            .check_password(CheckPasswordRequest { address: octets(address), user, password, stamp })
+            .await
+        {
+            Ok(CheckPasswordResponse { stamp }) => {
+                Ok(cached.insert(Right { until: now() + RIGHT_FOR, changes, stamp }).clone())
+            }
+            Err(error) if error.code() == ErrorCode::InvalidRequest => {
+                *cached = None;
+                Err(wrong())
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn find(&self, digest: &[u8]) -> Slot {
@@ -124,41 +213,6 @@ impl Passwords {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Slot>> {
         self.right.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Whether a password is right, or still is if `slot` says that it was. That needs no password.
-///
-/// # Errors
-/// When it is not, or cannot be checked now.
-pub(super) async fn confirm(
-    node: &Client,
-    address: IpAddr,
-    (user, password): (&str, &str),
-    slot: &Slot,
-) -> Result<(), Problem> {
-    let mut right = slot.lock().await;
-    if right.as_ref().is_some_and(|right| now() < right.until) {
-        return Ok(());
-    }
-    let wrong = || refusal("the user or the password is wrong");
-    let stamp = right.as_ref().map(|right| right.stamp.clone());
-    if password.is_empty() && stamp.is_none() {
-        // Nobody has that one.
-        return Err(wrong());
-    }
-    let (user, password) = (user.to_owned(), Hidden(password.as_bytes().to_vec()));
-    match node.check_password(CheckPasswordRequest { address: octets(address), user, password, stamp }).await
-    {
-        Ok(CheckPasswordResponse { stamp }) => {
-            *right = Some(Right { until: now() + RIGHT_FOR, stamp });
-            Ok(())
-        }
-        Err(error) if error.code() == ErrorCode::InvalidRequest => {
-            *right = None;
-            Err(wrong())
-        }
-        Err(error) => Err(error.into()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Connections: taken, counted, limited in time and number, and ended in order.
 
 use std::convert::Infallible;
-use std::io::Write;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,10 +17,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
+use super::connections::{Connection, Connections, SPARE};
 use super::entrance::Entrance;
 use super::exchange::answer;
 use super::link::Link;
 use super::socket;
+use super::traffic::now;
 
 /// How long the head of a request may take, and how long a connection may wait for its next one. Longer than the 60 s after which usual
 /// load balancers let go of one: who closes first must not be whom the next request goes to.
@@ -30,11 +31,6 @@ pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(90);
 const END_WITHIN: Duration = Duration::from_secs(2);
 /// When to try again after a connection could not be taken, as for want of descriptors.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
-/// So many of those who were turned away are waited for until they have read that.
-const LEAVING_MAX: usize = 16;
-/// What a client is told for whom there is no room.
-const NO_ROOM: &[u8] =
-    b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\nretry-after: 1\r\nconnection: close\r\n\r\n";
 
 /// Whom a request comes from.
 #[derive(Clone, Debug)]
@@ -46,6 +42,7 @@ pub(super) struct Sender {
     pub(super) lacks_certificate: bool,
     /// The user that its certificate names.
     pub(super) user: Option<Arc<str>>,
+    pub(super) connection: Arc<Connection>,
 }
 
 /// Serves until `closing` says so; returns when the last request has ended, or has had its time.
@@ -60,8 +57,9 @@ pub(super) async fn serve(
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "HTTP cannot be served"),
     };
-    let room = Arc::new(Semaphore::new(connections_max));
-    let leaving = Arc::new(Semaphore::new(LEAVING_MAX));
+    let connections = Connections::new(connections_max);
+    let sockets_max = connections_max + SPARE;
+    let sockets = Arc::new(Semaphore::new(sockets_max));
     let entrance = Arc::new(entrance);
     loop {
         let accepted = tokio::select! {
@@ -69,28 +67,37 @@ pub(super) async fn serve(
             () = closed(&mut closing) => break,
         };
         match accepted {
-            Ok((stream, address)) => match Arc::clone(&room).try_acquire_owned() {
-                Ok(permit) => {
-                    let (router, mut closing) = (router.clone(), closing.clone());
-                    let entrance = Arc::clone(&entrance);
-                    let sender = Sender {
-                        address: address.ip(),
-                        is_encrypted: false,
-                        lacks_certificate: false,
-                        user: None,
-                    };
-                    tokio::spawn(async move {
-                        // Answers are whole: waiting for more to send only delays them. Without it they come late, and come.
-                        let _ = stream.set_nodelay(true);
-                        let stream = Arc::new(stream);
-                        if let Some((link, sender)) = entrance.admit(&stream, sender, &mut closing).await {
-                            attend(&stream, link, sender, router, closing).await;
-                        }
-                        drop(permit);
-                    });
-                }
-                Err(_) => turn_away(stream, &leaving),
-            },
+            Ok((stream, address)) => {
+                let (connection, evicted) = connections.open(now(), address.ip());
+                // If another connection was evicted for this one, that has closed its socket before the next is accepted.
+                let permit = Arc::clone(&sockets).acquire_owned().await.expect("it is never closed");
+                let (router, mut closing, entrance) =
+                    (router.clone(), closing.clone(), Arc::clone(&entrance));
+                let connection = Arc::new(connection);
+                let sender = Sender {
+                    address: address.ip(),
+                    is_encrypted: false,
+                    lacks_certificate: false,
+                    user: None,
+                    connection: Arc::clone(&connection),
+                };
+                let serving = async move {
+                    // Answers are whole: waiting for more to send only delays them. Without it they come late, and come.
+                    let _ = stream.set_nodelay(true);
+                    let stream = Arc::new(stream);
+                    if let Some((link, sender)) = entrance.admit(&stream, sender, &mut closing).await {
+                        attend(&stream, link, sender, router, closing).await;
+                    }
+                };
+                tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        _ = evicted => tracing::debug!(%address, "an HTTP connection is closed to make room"),
+                        () = serving => {}
+                    }
+                    drop((connection, permit));
+                });
+            }
             Err(error) => {
                 tracing::debug!(%error, "an HTTP connection could not be accepted");
                 sleep(ACCEPT_AGAIN).await;
@@ -98,9 +105,9 @@ pub(super) async fn serve(
         }
     }
     drop(listener);
-    let all = u32::try_from(connections_max).unwrap_or(u32::MAX);
+    let all = u32::try_from(sockets_max).unwrap_or(u32::MAX);
     // Whoever is not done by then is cut off.
-    let _ = timeout(END_WITHIN, room.acquire_many(all)).await;
+    let _ = timeout(END_WITHIN, sockets.acquire_many(all)).await;
 }
 
 async fn attend(
@@ -114,7 +121,7 @@ async fn attend(
     let watched = link.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(sender.clone());
-        let answering = answer(router.clone(), request, watched.clone());
+        let answering = answer(router.clone(), request, watched.clone(), Arc::clone(&sender.connection));
         async move { Ok::<_, Infallible>(answering.await) }
     });
     let connection = http1::Builder::new()
@@ -149,21 +156,6 @@ pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
     drop(closing.wait_for(|closing| *closing).await);
 }
 
-/// Says so if that is possible at once, and if `leaving` has room, waits until the client has read it.
-fn turn_away(stream: TcpStream, leaving: &Arc<Semaphore>) {
-    // A client that cannot be told finds the connection closed.
-    let told = stream.into_std().and_then(|mut stream| {
-        stream.write_all(NO_ROOM)?;
-        TcpStream::from_std(stream)
-    });
-    if let (Ok(stream), Ok(permit)) = (told, Arc::clone(leaving).try_acquire_owned()) {
-        tokio::spawn(async move {
-            socket::close(&stream).await;
-            drop(permit);
-        });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
@@ -180,6 +172,32 @@ mod tests {
         // It may be cut off before it has seen the end.
         let _ = client.read_to_end(&mut answer).await;
         answer
+    }
+
+    #[tokio::test]
+    async fn silent_and_slow_connections_make_room_for_a_probe() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        let (_closing, is_closing) = watch::channel(false);
+        let router = Router::new().route("/", axum::routing::any(async |_body: String| "alive"));
+        let asking = async {
+            let mut stalled = Vec::new();
+            let slow_body = "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n";
+            for sent in ["", "GET / HT", slow_body, "GET / HTTP/1.1\r\nhost: a\r\n\r\n"] {
+                for _ in 0..2 * SPARE {
+                    let mut client = TcpStream::connect(address).await.unwrap();
+                    client.write_all(sent.as_bytes()).await.unwrap();
+                    stalled.push(client);
+                }
+                let response = ask(address, b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
+                assert!(response.ends_with(b"alive"), "after {sent:?}: {}", response.escape_ascii());
+            }
+        };
+        tokio::select! {
+            () = serve(listener, router, is_closing, 4, Entrance::new(WrongPorts::default(), None)) => panic!("it serves"),
+            asked = timeout(Duration::from_secs(20), asking) => asked.expect("the probe is answered"),
+        }
     }
 
     #[test]

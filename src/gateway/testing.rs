@@ -46,8 +46,7 @@ impl Stand {
             voucher: node.voucher.clone(),
         };
         let app = Arc::new(App::new(options, is_closing));
-        let caller =
-            app.callers.find(Who { user: None, has_certificate: false, address: node.native().ip() });
+        let caller = app.callers.find(Who { user: None, password_stamp: None, address: node.native().ip() });
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let client = caller.broker.client().await.unwrap();

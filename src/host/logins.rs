@@ -11,14 +11,16 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::native::messages::Counter;
 
 use super::ShardHost;
-use super::connection::{Connection, Phase, Protocol};
+use super::connection::{AnswerKey, Connection, Phase, Protocol};
 use super::mail::Mail;
 use super::reply::{Form, Reply};
 use super::requester::Requester;
 use super::seating::Seating;
+use crate::access::failure_log::{FailureLog, Source};
 use crate::access::login::{Demand, Login, Logins, PasswordCheck, Step, Way};
 use crate::access::scram::Refusal;
 use crate::access::session::Session;
+use crate::access::throttle::REJECTION_DELAY;
 
 /// Whoever has to log in is to have done so within this time.
 const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
@@ -26,8 +28,6 @@ const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
 const HEARD_WITHIN: Duration = Duration::from_millis(100);
 /// Connections of clients that are to log in. Where there are more, the one goes that has had most time for it.
 const STRANGERS_MAX: usize = 4_096;
-/// Between two lines about logins that failed: whoever guesses passwords guesses many.
-const REPEAT_EVERY: Duration = Duration::from_secs(10);
 
 /// What one shard has to do with logins.
 #[derive(Debug, Default)]
@@ -39,12 +39,14 @@ pub(crate) struct LoginDesk {
     expected: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose clients were refused, and when they end.
     dismissed: VecDeque<(Mono, ConnectionId)>,
+    /// Connections whose failed login is not reported yet, by when it will be. Each has an empty response reserved in front of the
+    /// refusal, which holds that back.
+    delayed: BTreeMap<(Mono, ConnectionId), AnswerKey>,
     /// Passwords that are being checked, by the number of that.
     checks: BTreeMap<u64, Check>,
     checks_begun: u64,
     failed: u64,
-    told_at: Option<Mono>,
-    untold: u64,
+    failure_log: FailureLog,
 }
 
 /// A password that is being checked.
@@ -53,8 +55,16 @@ struct Check {
     /// Who says that it is his.
     from: Requester,
     reply: Reply,
-    /// How far he has come whom the gateway asks for; none where a client logs in on its own connection.
-    callers: Option<Login>,
+    origin: Origin,
+}
+
+/// Where a password to be checked has come from.
+#[derive(Debug)]
+enum Origin {
+    /// From a client that logs in on its own connection. The key is that of the empty response that can delay a refusal.
+    Client(AnswerKey),
+    /// From the gateway, which has throttled this login of its caller already.
+    Gateway(Login),
 }
 
 impl LoginDesk {
@@ -78,7 +88,74 @@ impl LoginDesk {
     /// When somebody has had time enough to log in, or to hear that he may not.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let fronts = [self.expected.front(), self.dismissed.front()];
-        fronts.into_iter().flatten().map(|(due, _)| *due).chain(self.seating.deadline()).min()
+        let fronts = fronts.into_iter().chain([self.delayed.keys().next()]).flatten().map(|(due, _)| *due);
+        fronts.chain(self.seating.deadline()).chain(self.failure_log.deadline()).min()
+    }
+
+    /// Passes the result of a password check through the throttle. Returns what the client is to hear, and after what delay.
+    fn throttle<T>(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        (way, user): (Way, &str),
+        result: Result<T, Refusal>,
+    ) -> (Result<T, Refusal>, Duration) {
+        let Some(attempt) = self.logins.throttle.admit(now, user, from.address()) else {
+            return self.reject(now, from, (way, user));
+        };
+        match result {
+            Ok(_) => attempt.succeed(),
+            Err(Refusal::WrongProof) => return (result, attempt.fail()),
+            Err(_) => attempt.refund(),
+        }
+        (result, Duration::ZERO)
+    }
+
+    /// The throttle does not admit a login: the client is to try again later, and learns nothing about its password.
+    fn reject<T>(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        (way, user): (Way, &str),
+    ) -> (Result<T, Refusal>, Duration) {
+        let why = "too many have failed before, so the password was not checked";
+        self.log_failure(now, from, (Some(way), Some(user)), why);
+        (Err(Refusal::NotNow), REJECTION_DELAY)
+    }
+
+    fn log_failure(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        (way, user): (Option<Way>, Option<&str>),
+        why: &str,
+    ) {
+        self.failed += 1;
+        if let Some(source) = self.failure_log.handle_failure(now, from.address(), user) {
+            let (user, client) = names_of(&source);
+            let way = way.map_or("-", Way::name);
+            tracing::warn!(target: "ringmain::audit", user, %client, way, "a login has failed: {why}");
+        }
+    }
+
+    /// Logs a refusal, unless the client is only asked to come back.
+    fn log_refusal(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        login: (Option<Way>, Option<&str>),
+        refusal: Refusal,
+    ) {
+        if refusal != Refusal::NotNow {
+            self.log_failure(now, from, login, words(refusal));
+        }
+    }
+
+    fn log_repeats(&mut self, now: Mono) {
+        for (source, repeats) in self.failure_log.poll_repeats(now) {
+            let (user, client) = names_of(&source);
+            tracing::warn!(target: "ringmain::audit", user, %client, repeats, "more logins have failed");
+        }
     }
 
     fn begin_check(&mut self, pending: Check, check: PasswordCheck, effects: &mut Effects<Mail>) {
@@ -133,6 +210,15 @@ impl ShardHost {
     /// Connections end whose clients have to log in and do not, or could not.
     pub(crate) fn cut_off_strangers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.cut_off_unseated(now, effects);
+        self.login_desk.log_repeats(now);
+        // A node that stops does not wait for delays.
+        while let Some(delayed) = self.login_desk.delayed.first_entry()
+            && (delayed.key().0 <= now || !self.life.is_serving())
+        {
+            let gate = delayed.remove();
+            self.answer(gate, Vec::new());
+            self.dismiss(now, gate.connection);
+        }
         while let Some((_, id)) = self.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
             self.touched.push(id);
         }
@@ -140,7 +226,7 @@ impl ShardHost {
         while is_due(&self.login_desk) || self.login_desk.expected.len() > STRANGERS_MAX {
             let Some((_, id)) = self.login_desk.expected.pop_front() else { return };
             if let Some(connection) = self.connections.get_mut(&id)
-                && matches!(connection.phase(), Phase::Greeting | Phase::LoggingIn)
+                && connection.admission.is_needed
             {
                 tracing::debug!(?id, "cut off: its client has not logged in");
                 connection.abort(effects);
@@ -153,7 +239,7 @@ impl ShardHost {
         let LoginDesk { expected, seating, .. } = &mut self.login_desk;
         for (place, &(_, id)) in expected.iter().enumerate() {
             if let Some(connection) = self.connections.get_mut(&id)
-                && matches!(connection.phase(), Phase::Greeting | Phase::LoggingIn)
+                && connection.admission.is_needed
                 && seating.vacate(id)
             {
                 tracing::debug!(?id, "cut off: its client has not logged in, and the node is full");
@@ -170,11 +256,14 @@ impl ShardHost {
         // One with a certificate may wonder why.
         let has_certificate = from.certificate().is_some();
         let refusal = if has_certificate { Refusal::Nameless } else { Refusal::NotTried };
-        self.tell_login_failed(now, from, None, refusal);
+        self.login_desk.log_refusal(now, from, (None, None), refusal);
     }
 
-    /// A user can no longer log in: nobody is served any more who has done so.
+    /// A user's password was changed or removed: the connections that have logged in with a password end.
     pub(crate) fn cut_off_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
+        if let Some(voucher) = &self.login_desk.logins.voucher {
+            voucher.note_password_change();
+        }
         // A certificate needs no record here to say who its holder is.
         let is_its = |connection: &Connection| {
             connection.admission.session.is_some() && connection.client().user.as_deref() == Some(name)
@@ -205,9 +294,27 @@ impl ShardHost {
         let Some(connection) = self.connections.get_mut(&from.connection) else {
             return Err(Refusal::Malformed);
         };
-        let way = connection.admission.login.way();
-        let mut step =
-            connection.admission.login.handle(message, self.catalog.users(), &mut self.login_desk.logins);
+        let login = &mut connection.admission.login;
+        let (way, named_before) = (login.way(), login.user());
+        let mut step = login.handle(message, self.catalog.users(), &mut self.login_desk.logins);
+        let claimed = named_before.or_else(|| login.user());
+        if let (Some(way), Some(user)) = (way, &claimed) {
+            let delay;
+            (step, delay) = match step {
+                Ok(Step::Challenge(_)) => (step, Duration::ZERO),
+                // The result is throttled when it is known. This saves computing one that would be rejected.
+                Ok(Step::Check(_))
+                    if self.login_desk.logins.throttle.would_admit(now, user, from.address()) =>
+                {
+                    (step, Duration::ZERO)
+                }
+                Ok(Step::Check(_)) => self.login_desk.reject(now, from, (way, user)),
+                Ok(Step::Known(..)) | Err(_) => self.login_desk.throttle(now, from, (way, user), step),
+            };
+            if !delay.is_zero() {
+                self.login_desk.delayed.insert((now + delay, from.connection), connection.reserve_answer());
+            }
+        }
         if matches!(step, Err(Refusal::WrongProof)) && self.may_lack_topics() {
             // Nor may it know of a user, and clients never come back whose password is wrong.
             step = Err(Refusal::NotNow);
@@ -215,10 +322,8 @@ impl ShardHost {
         if let (Ok(Step::Known(user, _)), Some(way)) = (&step, way) {
             step = self.admit(now, from, Arc::clone(user), way).and(step);
         }
-        if let Err(refusal) = step
-            && refusal != Refusal::NotNow
-        {
-            self.tell_login_failed(now, from, way, refusal);
+        if let Err(refusal) = step {
+            self.login_desk.log_refusal(now, from, (way, claimed.as_deref()), refusal);
         }
         step
     }
@@ -240,9 +345,9 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(connection) = self.connections.get_mut(&from.connection) else { return };
-        let key = connection.reserve_answer();
+        let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
         connection.wait_for(key);
-        let pending = Check { from: from.clone(), reply: Reply { key, form }, callers: None };
+        let pending = Check { from: from.clone(), reply: Reply { key, form }, origin: Origin::Client(gate) };
         self.login_desk.begin_check(pending, check, effects);
     }
 
@@ -265,13 +370,13 @@ impl ShardHost {
             Ok(Step::Check(check)) => {
                 let Some(connection) = self.connections.get_mut(&caller.connection) else { return Ok(()) };
                 let reply = Reply { key: connection.reserve_answer(), form };
-                let pending = Check { from: caller, reply, callers: Some(login) };
+                let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
                 self.login_desk.begin_check(pending, check, effects);
                 Ok(())
             }
             Ok(_) => unreachable!("a password that is shown has to be checked"),
             Err(refusal) => {
-                self.tell_login_failed(now, &caller, Some(Way::Plain), refusal);
+                self.login_desk.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
                 Err(refusal)
             }
         }
@@ -285,30 +390,33 @@ impl ShardHost {
         result: Result<Outcome, Uncomputed>,
     ) {
         let ComputationToken::Other(number) = token else { unreachable!("handshakes end before") };
-        let Some(Check { from, reply, callers }) = self.login_desk.checks.remove(&number) else { return };
+        let Some(Check { from, reply, mut origin }) = self.login_desk.checks.remove(&number) else { return };
         let Some(connection) = self.connections.get_mut(&from.connection) else { return };
-        let known = match result {
+        let login = match &mut origin {
+            Origin::Client(_) => &mut connection.admission.login,
+            Origin::Gateway(login) => login,
+        };
+        let claimed = login.user().unwrap_or_default();
+        let mut known = match result {
             Ok(outcome) => {
-                let is_right = outcome.downcast().is_ok_and(|is_right| *is_right);
-                match callers {
-                    Some(mut login) => login.handle_checked(is_right, self.catalog.users()),
-                    None => {
-                        let known = connection.admission.login.handle_checked(is_right, self.catalog.users());
-                        let admit = |user: Arc<str>| {
-                            self.admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user)
-                        };
-                        known.and_then(admit)
-                    }
-                }
+                login.handle_checked(outcome.downcast().is_ok_and(|is_right| *is_right), self.catalog.users())
             }
             // Too many are checked at a time.
             Err(_) => Err(Refusal::NotNow),
         };
+        if let Origin::Client(gate) = origin {
+            let (throttled, delay) = self.login_desk.throttle(now, &from, (Way::Plain, &claimed), known);
+            known = throttled
+                .and_then(|user| self.admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user));
+            if delay.is_zero() {
+                self.answer(gate, Vec::new());
+            } else {
+                self.login_desk.delayed.insert((now + delay, from.connection), gate);
+            }
+        }
         let known = known.map_err(|refusal| if self.may_lack_topics() { Refusal::NotNow } else { refusal });
-        if let &Err(refusal) = &known
-            && refusal != Refusal::NotNow
-        {
-            self.tell_login_failed(now, &from, Some(Way::Plain), refusal);
+        if let &Err(refusal) = &known {
+            self.login_desk.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
         }
         match reply.form {
             Form::Native(form) => {
@@ -318,20 +426,12 @@ impl ShardHost {
             Form::Kafka(form) => self.answer_kafka_login(now, reply.key, form, known.map(drop)),
         }
     }
+}
 
-    fn tell_login_failed(&mut self, now: Mono, from: &Requester, way: Option<Way>, refusal: Refusal) {
-        let desk = &mut self.login_desk;
-        desk.failed += 1;
-        if desk.told_at.is_some_and(|told_at| now.since(told_at) < REPEAT_EVERY) {
-            desk.untold += 1;
-            return;
-        }
-        desk.told_at = Some(now);
-        let untold = core::mem::take(&mut desk.untold);
-        let client = from.address().map_or_else(String::new, |address| address.to_string());
-        let way = way.map_or("-", Way::name);
-        tracing::warn!(target: "ringmain::audit", %client, way, untold, "a login has failed: {}", words(refusal));
-    }
+/// The user and the client's address, for the log.
+fn names_of(source: &Source) -> (&str, String) {
+    let client = source.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
+    (source.user.as_deref().unwrap_or("-"), client)
 }
 
 /// Why, for the log: clients are told the same of each.

@@ -108,7 +108,15 @@ impl ShardHost {
     }
 
     /// Partitions were read.
-    pub(crate) fn answer_fetched(&mut self, reply: Reply, parts: Vec<(FetchedPart, Vec<Segment>)>) {
+    pub(crate) fn answer_fetched(&mut self, reply: Reply, mut parts: Vec<(FetchedPart, Vec<Segment>)>) {
+        let connection = self.connections.get_mut(&reply.key.connection);
+        if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_void)) {
+            let withheld = parts.iter_mut().flat_map(|(part, segments)| {
+                (part.bytes, part.aborted) = (0, Vec::new());
+                core::mem::take(segments)
+            });
+            self.release(withheld.map(|segment| (segment.owner, segment.bytes)));
+        }
         let segments = match reply.form {
             Form::Native(form) => form.fetched(parts),
             Form::Kafka(form) => form.fetched(parts),

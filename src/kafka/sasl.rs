@@ -182,7 +182,7 @@ mod tests {
     use core::time::Duration;
 
     use ringmain_client::scram::{AwaitsChallenge, Mechanism};
-    use ringmain_shard::event::{ConnectionId, Encryption, Listener};
+    use ringmain_shard::event::{ConnectionId, Encryption, Ends, Listener};
     use ringmain_wire::kafka::frame;
     use ringmain_wire::kafka::list_groups::ListGroupsRequest;
 
@@ -191,6 +191,7 @@ mod tests {
     use crate::access::login::Logins;
     use crate::access::scram::Credentials;
     use crate::access::users::{Secret, User};
+    use crate::access::vouching::Voucher;
     use crate::host::testing::TestNode;
     use crate::kafka::testing::Client;
     use crate::metadata::catalog::Change;
@@ -199,8 +200,9 @@ mod tests {
 
     /// A client of a node that demands a login, and has a user.
     fn client() -> Client {
-        let mut client = Client::new(1);
-        client.node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Required, &[7; 32])));
+        let (mut client, voucher) = (Client::new(1), Voucher::new([9; 32]));
+        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(voucher.clone());
+        client.node = TestNode::new(2, |host| host.with_logins(logins()));
         let mechanism = Mechanism::Sha512;
         let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
         let user = User { is_super: true, logins: [(mechanism, kept)].into() };
@@ -265,6 +267,63 @@ mod tests {
             client.node.pass(Duration::from_millis(100));
             assert!(client.node.is_closed(other));
         }
+    }
+
+    /// Sends ann's password from `host` on a new connection, without waiting for the result.
+    fn attempt(client: &mut Client, shard: usize, host: u8, mechanism: &str, password: &str) -> ConnectionId {
+        let ends = Ends { local: ([127, 0, 0, 1], 9093).into(), remote: ([127, 0, 0, host], 40_000).into() };
+        let connection = client.node.accept_at(shard, Listener::KafkaTls, ends, Some(Encryption::default()));
+        assert_eq!(choose(client, connection, 1, mechanism), KafkaError::None);
+        let message = if mechanism == "PLAIN" {
+            format!("\0ann\0{password}")
+        } else {
+            let begun =
+                AwaitsChallenge::new(Mechanism::Sha512, "ann", password.as_bytes(), "nonce".to_owned());
+            let challenge = say(client, connection, begun.message().as_bytes()).unwrap();
+            begun.handle_challenge(&challenge).unwrap().1
+        };
+        client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: message.as_bytes() });
+        connection
+    }
+
+    fn result(client: &mut Client, connection: ConnectionId) -> Option<KafkaError> {
+        client.answer(connection, 2).map(|answer| answer.read::<SaslAuthenticateResponse<'_>>().error_code)
+    }
+
+    #[test]
+    fn parallel_guesses_on_all_shards_share_one_limit_and_lock_no_other_address_out() {
+        for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+            let mut client = client();
+            let guesses: Vec<_> =
+                (0..60).map(|it| attempt(&mut client, it % 2, 2, mechanism, "pen")).collect();
+            let lucky = attempt(&mut client, 0, 2, mechanism, "pencil");
+            let owner = attempt(&mut client, 0, 3, mechanism, "pencil");
+            assert_eq!(result(&mut client, owner), Some(KafkaError::None));
+            let refused = |client: &mut Client| guesses.iter().filter_map(|&it| result(client, it)).count();
+            assert_eq!(refused(&mut client), 5, "{mechanism}: the first few at once");
+            client.node.pass(Duration::from_secs(2));
+            assert_eq!(refused(&mut client), 2, "{mechanism}: then one a second");
+            client.node.pass(Duration::from_secs(7));
+            assert_eq!(refused(&mut client), 43, "{mechanism}: the last ten were not checked");
+            assert_eq!(result(&mut client, lucky), None, "{mechanism}: nor was this one");
+            assert!(guesses.iter().chain([&lucky]).all(|&it| client.node.is_closed(it)));
+            let later = attempt(&mut client, 0, 2, mechanism, "pencil");
+            assert_eq!(result(&mut client, later), Some(KafkaError::None));
+        }
+    }
+
+    #[test]
+    fn a_password_change_ends_the_sessions_of_its_user_and_other_changes_do_not() {
+        let mut client = client();
+        let connection = client.node.connect(1, Listener::Kafka);
+        assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
+        let set = |user| Change::SetUser { name: "ann".to_owned(), user, secret: Secret::default() };
+        let ann = client.node.shard(0).catalog.users().get("ann").unwrap().clone();
+        client.node.apply(&set(User { is_super: false, ..ann }));
+        assert!(is_served(&mut client, connection));
+        let new = Credentials::of_password(Mechanism::Sha512, "chalk", b"salt".to_vec(), 4_096).unwrap();
+        client.node.apply(&set(User { is_super: false, logins: [(Mechanism::Sha512, new)].into() }));
+        assert!(client.node.is_closed(connection));
     }
 
     #[test]

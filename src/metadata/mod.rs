@@ -19,6 +19,7 @@ pub(crate) mod permissions;
 pub(crate) mod post;
 pub(crate) mod producer_ids;
 pub(crate) mod quotas;
+pub(crate) mod revocation;
 pub(crate) mod topics;
 pub(crate) mod users;
 pub(crate) mod walk;

@@ -14,6 +14,7 @@ use super::controller::{Command, Controller, Decision, Origin, Step};
 use super::level::Level;
 use super::placement;
 use super::post::MetadataPost;
+use super::revocation::revoke;
 use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::groups::Allowance;
 use crate::host::ShardHost;
@@ -206,6 +207,7 @@ impl ShardHost {
             // It was on its way before that.
             return;
         }
+        revoke(self, change, effects);
         let changes = self.catalog.apply(change);
         self.ask_for_level();
         self.adjust_partitions(change, &changes.created);
@@ -218,11 +220,6 @@ impl ShardHost {
         }
         if let Change::Layout(change) = change {
             self.follow_layout(change, changes.moved, effects);
-        }
-        if let Change::SetUser { name, user, .. } = change
-            && user.logins.is_empty()
-        {
-            self.cut_off_user(name, effects);
         }
     }
 

@@ -66,8 +66,27 @@ pub(super) fn alter(
             format!("there are {USERS_MAX} users, which is as many as there can be"),
         );
     }
+    warn_of_side_effects(catalog, request, &user);
     let secret = users.secret_with(&request.chance);
     Ok((Decided::Valid, Some(Change::SetUser { name: name.clone(), user, secret })))
+}
+
+/// Logs what a change does beyond what was requested. Kafka's protocol has no way to say that to the client.
+fn warn_of_side_effects(catalog: &Catalog, request: &AlterUser, after: &User) {
+    let user = request.name.as_str();
+    let before = catalog.users().get(user);
+    let acls = catalog.permissions().of_user(user).count();
+    if acls > 0 && before.is_none() {
+        tracing::warn!(target: "ringmain::audit", user, acls, "a new user inherits the ACLs of its name");
+    } else if acls > 0 && after.is_gone() {
+        tracing::warn!(target: "ringmain::audit", user, acls, "the ACLs of a deleted user remain, for the next user of that name");
+    }
+    for mechanism in before.iter().flat_map(|before| before.logins.keys()) {
+        if !after.logins.contains_key(mechanism) && request.logins.iter().all(|(named, _)| named != mechanism)
+        {
+            tracing::warn!(target: "ringmain::audit", user, "a password was replaced, so the old one is removed for {mechanism}; set the new one for that mechanism too if clients use it");
+        }
+    }
 }
 
 #[cfg(test)]

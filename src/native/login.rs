@@ -45,7 +45,10 @@ impl ShardHost {
 /// What a client is told who is not let in.
 pub(super) const fn told(refusal: Refusal) -> (ErrorCode, &'static str) {
     match refusal {
-        Refusal::NotNow => (ErrorCode::NotLeader, "this node does not know yet who may log in"),
+        Refusal::NotNow => (
+            ErrorCode::NotLeader,
+            "this node cannot check the login now: too many have failed, or it does not know its users yet",
+        ),
         _ => (ErrorCode::InvalidRequest, "the login has failed: the user or the password is wrong"),
     }
 }
@@ -114,6 +117,25 @@ mod tests {
         node.take_sent(other);
         assert_eq!(log_in(&mut node, other, "pen"), Err(ErrorCode::InvalidRequest.number()));
         assert!(node.is_closed(other), "each try costs a connection");
+    }
+
+    #[test]
+    fn repeated_failures_are_reported_late() {
+        let mut node = node();
+        let [first @ .., sixth] = [0; 6].map(|shard| node.greet(shard));
+        for connection in first {
+            node.take_sent(connection);
+            assert_eq!(log_in(&mut node, connection, "pen"), Err(ErrorCode::InvalidRequest.number()));
+        }
+        node.take_sent(sixth);
+        let client = AwaitsChallenge::new(Mechanism::Sha256, "ann", b"pen", "nonce".to_owned());
+        let login = |message: String| LoginRequest { mechanism: 1, message: message.into_bytes() };
+        let challenge = ask(&mut node, sixth, Api::Login, &login(client.message())).unwrap();
+        let challenge = frame::decode::<LoginResponse>(&challenge).unwrap().message;
+        node.send(sixth, &request(Api::Login, &login(client.handle_challenge(&challenge).unwrap().1), &[]));
+        assert!(node.take_sent(sixth).is_empty() && !node.is_closed(sixth));
+        node.pass(core::time::Duration::from_secs(2));
+        assert!(!node.take_sent(sixth).is_empty() && node.is_closed(sixth));
     }
 
     #[test]

@@ -29,11 +29,9 @@ const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node speaks for oth
 impl ShardHost {
     pub(super) fn native_vouch(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
         let Some(VouchRequest { secret, caller }) = self.decode(from, frame) else { return Flow::Next };
-        let is_gateway =
-            self.login_desk.logins.voucher.as_ref().is_some_and(|voucher| voucher.is_known_by(&secret.0));
-        let vouched = if !is_gateway {
-            Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
-        } else {
+        let stamp =
+            self.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
+        let vouched = if let Some(stamp) = stamp {
             match caller {
                 None => Ok((None, None, None)),
                 Some(VouchedCaller { address, user, has_certificate }) => {
@@ -42,10 +40,13 @@ impl ShardHost {
                     let logged_in = user.clone().filter(|_| !has_certificate);
                     let session = logged_in.map(|user| Session::new(user, Way::Plain, now, None));
                     let is_known = user.is_some() && has_certificate;
-                    let known = if is_known { Ok(()) } else { self.check_vouched_user(user.as_deref()) };
+                    let known =
+                        if is_known { Ok(()) } else { self.check_vouched_user(user.as_deref(), stamp) };
                     known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
                 }
             }
+        } else {
+            Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
         };
         match vouched {
             Ok((address, user, session)) => {
@@ -62,10 +63,10 @@ impl ShardHost {
         }
     }
 
-    /// Whether a caller is served who was this user when the gateway looked last.
-    fn check_vouched_user(&self, user: Option<&str>) -> Result<(), Refusal> {
+    /// Whether a caller is served who was this user when the gateway looked last. `stamp` stands for the password that it has shown.
+    fn check_vouched_user(&self, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
         let is_served = match user {
-            Some(name) => self.catalog.users().get(name).is_some_and(|user| !user.logins.is_empty()),
+            Some(name) => self.login_stamp(name).is_some_and(|current| current.0 == stamp),
             None => self.login_desk.logins.demand != Demand::Required,
         };
         match is_served {
@@ -187,13 +188,14 @@ mod tests {
     ) -> Result<ConnectionId, ErrorCode> {
         let connection = node.greet(0);
         node.take_sent(connection);
+        let stamp = caller.flatten().and_then(|user| node.shard(0).login_stamp(user)).unwrap_or_default();
         let has_certificate = caller.flatten().is_some_and(|user| user.starts_with("CN="));
         let caller = caller.map(|user| VouchedCaller {
             address: THERE,
             user: user.map(str::to_owned),
             has_certificate,
         });
-        let body = VouchRequest { secret: Hidden(secret.to_vec()), caller };
+        let body = VouchRequest { secret: Hidden(Voucher::new(secret).proof(Some(&stamp.0))), caller };
         ask(node, connection, Api::Vouch, &body).map(|()| connection)
     }
 

@@ -168,7 +168,8 @@ impl Permissions {
         })
     }
 
-    fn of_user(&self, name: &str) -> impl Iterator<Item = &Acl> {
+    /// The ACLs that name a user.
+    pub(crate) fn of_user(&self, name: &str) -> impl Iterator<Item = &Acl> {
         self.acls.get(&format!("{USER}{name}")).into_iter().flatten()
     }
 

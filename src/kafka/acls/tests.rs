@@ -1,7 +1,11 @@
+use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 
 use super::*;
-use crate::kafka::testing::Client;
+use crate::access::permissions::Resource;
+use crate::kafka::testing::{Client, batch};
+use crate::metadata::catalog::Change;
 
 fn creation<'a>(resource_type: i8, resource_name: &'a str, operation: i8) -> AclCreation<'a> {
     AclCreation {
@@ -154,7 +158,7 @@ fn where_nobody_can_log_in_there_are_none() {
 
 #[test]
 fn who_creates_a_topic_sees_its_settings_only_if_that_is_permitted() {
-    let orders = crate::access::permissions::Resource::topic("orders");
+    let orders = Resource::topic("orders");
     let mut client = Client::permitted(1, &[(Operation::Create, orders)]);
     let told = |client: &mut Client| {
         let topic =
@@ -173,4 +177,39 @@ fn who_creates_a_topic_sees_its_settings_only_if_that_is_permitted() {
     assert_eq!(told(&mut client), (KafkaError::TopicAuthorizationFailed, true, -1));
     client.permit(&[(Operation::DescribeConfigs, orders)], None);
     assert_eq!(told(&mut client), (KafkaError::None, false, 1));
+}
+
+#[test]
+fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
+    let orders = Resource::topic("orders");
+    let operations = [Operation::Create, Operation::Write, Operation::Read];
+    let mut client = Client::permitted(2, &operations.map(|operation| (operation, orders)));
+    client.create("orders", 2);
+    // Less than the fetch waits for, on both shards.
+    (0..2).for_each(|index| client.produce("orders", index, &batch(5, &["before"])));
+    let part = |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
+    let topic = FetchTopic { topic: "orders", partitions: vec![part(0), part(1)], ..Default::default() };
+    let fetch =
+        FetchRequest { max_wait_ms: 60_000, min_bytes: 1_000, topics: vec![topic], ..Default::default() };
+    let connection = client.connection(0);
+    client.send(connection, 12, &fetch);
+    assert!(client.answer(connection, 12).is_none());
+
+    let acls = client.node.shard(0).catalog().permissions().iter();
+    let remove = acls.filter(|acl| acl.operation == Operation::Read).cloned().collect();
+    client.node.apply(&Change::AlterAcls(AlterAcls { remove, ..AlterAcls::default() }));
+    client.produce("orders", 1, &batch(5, &[&"after".repeat(1_000)]));
+    let mut next_response = |resend: bool| {
+        if resend {
+            client.send(connection, 12, &fetch);
+        }
+        let answer = client.answer(connection, 12).expect("it waits no longer");
+        let response: FetchResponse<'_> = answer.read();
+        let parts = response.responses[0].partitions.iter();
+        parts
+            .map(|part| (part.error_code, matches!(part.records, Records::Within([_, ..]))))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(next_response(false), [(KafkaError::None, false); 2]);
+    assert_eq!(next_response(true), [(KafkaError::TopicAuthorizationFailed, false); 2]);
 }

@@ -1,8 +1,8 @@
 //! Logins over HTTP: who is served, as whom, and until when.
 
-use std::net::SocketAddr;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,7 @@ use ringmain_tests::http_client::{Answer, Http};
 use ringmain_tests::users::{change, user};
 use ringmain_wire::native::users::AlterUserRequest;
 
-use super::{directory, now};
+use super::directory;
 
 const MESSAGES: &str = "/v1/topics/orders/messages";
 
@@ -137,6 +137,57 @@ fn a_deleted_user_is_refused_and_its_streams_end() {
 }
 
 #[test]
+fn a_password_change_ends_the_streams_of_the_old_password() {
+    let directory = directory();
+    make_users(directory.path());
+    let (node, http) = start(directory.path(), Demand::Required);
+    let (ann, old, new) = (basic("ann", "pencil"), basic("bob", "rubber"), basic("bob", "chalk"));
+    assert_eq!(ask(&http, "POST", "/v1/topics", &ann, &[], r#"{"name":"orders"}"#).status, 201);
+    let mut records = http.follow(MESSAGES, &[("authorization", &old)]);
+
+    change(node.native(), &as_ann(), [user("bob", Some("chalk"))]).unwrap();
+    assert_eq!(ask(&http, "GET", "/v1/topics", &old, &[], "").status, 401);
+    let mut new_records = http.follow(MESSAGES, &[("authorization", &new)]);
+    assert_eq!(ask(&http, "POST", MESSAGES, &new, &[], r#"{"value":"milk"}"#).status, 201);
+    assert_eq!(new_records.next_event().1["value"], "milk");
+    assert!(!records.rest().contains("milk"));
+    node.stop().unwrap();
+}
+
+#[test]
+fn parallel_guesses_are_throttled_and_others_still_log_in() {
+    let directory = directory();
+    make_users(directory.path());
+    let (node, http) = start(directory.path(), Demand::Required);
+    let (sender, statuses) = std::sync::mpsc::channel();
+    // More than the 50 failures that a user may have outstanding at an address. Those that are delayed end with the node.
+    for guess in 0..75 {
+        let (sender, address) = (sender.clone(), node.http().unwrap());
+        std::thread::spawn(move || {
+            let request = if guess % 2 == 0 {
+                format!(
+                    "GET /metrics HTTP/1.1\r\nhost: a\r\nauthorization: {}\r\n\r\n",
+                    basic("bob", &guess.to_string())
+                )
+            } else {
+                let body = format!(r#"{{"user":"bob","password":"{guess}"}}"#);
+                format!(
+                    "POST /session HTTP/1.1\r\nhost: a\r\nringmain-console: 1\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+            };
+            let (mut stream, mut head) = (TcpStream::connect(address)?, [0; 12]);
+            stream.write_all(request.as_bytes())?;
+            stream.read_exact(&mut head).map(|()| sender.send(head))
+        });
+    }
+    drop(sender);
+    assert!(statuses.iter().any(|head| &head == b"HTTP/1.1 429"), "every guess was checked");
+    assert_eq!(ask(&http, "GET", "/v1/topics", &basic("ann", "pencil"), &[], "").status, 200);
+    node.stop().unwrap();
+}
+
+#[test]
 fn people_log_in_at_the_console_with_a_cookie_that_no_other_page_can_use() {
     let directory = directory();
     make_users(directory.path());
@@ -163,11 +214,12 @@ fn people_log_in_at_the_console_with_a_cookie_that_no_other_page_can_use() {
     stream.next_event();
 
     change(node.native(), &as_ann(), [user("bob", Some("chalk"))]).unwrap();
-    let until = now() + Duration::from_secs(10);
-    while http.send("GET", "/v1/topics", &[console, cookie], b"").status == 200 {
-        assert!(now() < until, "the password is another one");
-        std::thread::park_timeout(Duration::from_millis(100));
-    }
+    assert_eq!(
+        http.send("GET", "/v1/topics", &[console, cookie], b"").status,
+        401,
+        "the password has changed"
+    );
+    stream.rest();
     let known = log_in("chalk", &[console]);
     let cookie = ("cookie", known.header("set-cookie").unwrap().split(';').next().unwrap());
     assert_eq!(http.send("GET", "/v1/topics", &[console, cookie], b"").status, 200);
