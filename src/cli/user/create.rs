@@ -5,6 +5,7 @@ use core::time::Duration;
 use clap::Args;
 use ringmain_client::scram::Mechanism;
 
+use super::acls;
 use crate::access::scram::{Credentials, ITERATIONS_DEFAULT, SALT_SEED_BYTES, salt};
 use crate::access::users::AlterUser;
 use crate::cli::arguments::{BrokerArguments, Format, parse_brokers, parse_timeout};
@@ -89,7 +90,11 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         logins,
         ..AlterUser::default()
     };
-    with_client(&arguments.broker(), async |client| Ok(client.alter_user(alter.request()).await?))?;
+    let all_acls = with_client(&arguments.broker(), async |client| {
+        client.alter_user(alter.request()).await?;
+        Ok(acls::list_for_note(&client, format).await)
+    })?;
+    acls::note_inherited(format, &arguments.name, &acls::of_user(&all_acls, &arguments.name));
     match format {
         Format::Json => {
             write_document(&UserDocument::new(arguments.name.clone(), arguments.is_super, mechanisms))

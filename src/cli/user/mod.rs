@@ -1,5 +1,6 @@
 //! `ringmain user …`.
 
+mod acls;
 mod create;
 mod delete;
 mod list;
