@@ -8,10 +8,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use ringmain_shard::store::RESERVE;
+use ringmain_wire::ids::NodeId;
 use rustix::fs::{Advice, fadvise, syncfs};
 
 use super::directory::{Directory, DirectoryError, LOST_AND_FOUND, ReadDirectory};
-use super::identity::SUPERBLOCK;
+use super::identity::{self, JOINING, SUPERBLOCK};
+use super::membership::{CLAIMED, DETACHED, SEEDS};
 
 /// Reads of this size are those of someone who goes on from there.
 const LARGE_READ_BYTES: usize = 256 * 1024;
@@ -202,6 +204,14 @@ impl StoppedDirectory {
     }
 }
 
+/// The node that a data directory belongs to, read without its lock. None if it is new or cannot be read; a start reports why.
+pub(crate) fn stored_node(root: &Path) -> Option<NodeId> {
+    let mut directory =
+        DataDirectory { root: root.to_owned(), open: None, _lock: None, itself: File::open(root).ok()? };
+    let slots = identity::read_slots(&mut directory).ok()?;
+    identity::find(&slots).ok().map(|superblock| superblock.node_id)
+}
+
 /// Makes a directory and those that it lies in, as far as they are missing. What is made lasts, and nothing is asked of
 /// directories that were there: the broker may not even be allowed to open them.
 fn create_durably(directory: &Path) -> io::Result<()> {
@@ -239,12 +249,16 @@ fn check_locked(root: &Path, tried: Result<(), fs::TryLockError>) -> Result<(), 
 
 /// Something in a directory that no broker has ever used, and that is not a broker's.
 fn find_stranger(root: &Path) -> io::Result<Option<String>> {
-    /// What a start makes before the superblock, and what a new filesystem has.
+    /// What a broker makes beside the superblock, and what a new filesystem has.
     const EXPECTED: &[&str] = &[
         LOCK,
         "logs",
         "partitions",
         "checkpoint",
+        JOINING,
+        SEEDS,
+        CLAIMED,
+        DETACHED,
         ".direct-io-probe",
         RESERVE,
         START_RESERVE,

@@ -11,7 +11,7 @@ use super::{BootError, BootOptions};
 /// The file in the data directory.
 pub(crate) const SUPERBLOCK: &str = "superblock";
 /// The name of the disk while there is no superblock for it: that needs the node's id, which the cluster may give.
-const JOINING: &str = "joining";
+pub(super) const JOINING: &str = "joining";
 /// Directories that shards expect to exist.
 const DIRECTORIES: &[&str] =
     &[ringmain_shard::store::LOG_DIRECTORY, ringmain_wal::names::PARTITIONS_DIRECTORY];
@@ -170,6 +170,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let mut directory = DataDirectory::lock(root.path()).unwrap();
         assert_eq!(name_disk(&mut directory, [1; 16]), Ok([1; 16]));
+        drop(directory);
+        let mut directory = DataDirectory::lock(root.path()).expect("the next start takes it for its own");
         assert!(is_new(&mut directory));
         assert_eq!(name_disk(&mut directory, [2; 16]), Ok([1; 16]), "the start before did not get on");
         let entropy = Entropy { cluster_id: [3; 16], disk_id: [1; 16], salt: LogSalt(3) };

@@ -11,6 +11,7 @@ pub mod verify;
 mod damage;
 mod identity;
 mod logs;
+mod membership;
 mod replay;
 mod segments;
 
@@ -28,6 +29,8 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs};
 
 pub(crate) use identity::SUPERBLOCK;
 pub use identity::name_disk;
+pub use membership::Claim;
+pub(crate) use membership::{load_seeds, store_seeds};
 
 use crate::host::catalog::{Catalog, Change, UnreadableChange};
 use crate::host::{FormerLogs, placement};

@@ -235,7 +235,14 @@ impl ShardHost {
             Kind::Moves => self.handle_moves(now.mono, frame),
             Kind::GiveWay => self.handle_give_way(frame),
             Kind::AcceptLoss => self.handle_loss_accepted(),
-            Kind::Alive | Kind::Hello | Kind::Welcome | Kind::Refusal | Kind::Apply | Kind::Admitted => {}
+            Kind::Alive
+            | Kind::Hello
+            | Kind::Welcome
+            | Kind::Refusal
+            | Kind::Apply
+            | Kind::Admitted
+            | Kind::Identify
+            | Kind::Identity => {}
         }
     }
 

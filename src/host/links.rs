@@ -13,7 +13,8 @@ use crate::peer::{Links, Proof};
 impl ShardHost {
     /// The same shard as one of a node that has peers.
     #[must_use]
-    pub fn linked(self, links: Links) -> Self {
+    pub fn linked(self, mut links: Links) -> Self {
+        links.set_instance(self.identity.seed);
         let peers = links.status().map(|status| status.node);
         let cluster = Cluster::new(links.introduction(), peers, self.identity.seed);
         let port = links.introduction().ports.first().copied().unwrap_or(0);
@@ -28,6 +29,7 @@ impl ShardHost {
     #[must_use]
     pub fn with_site(mut self, host: Option<String>, rack: Option<String>) -> Self {
         (self.growth.site.host, self.growth.site.rack) = (host.unwrap_or_default(), rack);
+        self.links.iter_mut().for_each(|links| links.set_host(&self.growth.site.host));
         self
     }
 
@@ -38,7 +40,7 @@ impl ShardHost {
         self
     }
 
-    /// The same on a data directory that this very start has made, or not.
+    /// Sets whether the data directory is still unused, so that a cluster which claims this node [stops it](crate::boot::Claim).
     #[must_use]
     pub fn with_new_directory(mut self, is_new: bool) -> Self {
         self.growth.is_directory_new = is_new;

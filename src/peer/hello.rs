@@ -1,22 +1,18 @@
 //! Hello and its answer, on both ends of a connection, and what shards learn of each other by it.
 
-use core::time::Duration;
-
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Received};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{Hello, Introduction, Kind, Peer, Reason, Refusal, Welcome, encode};
+use ringmain_wire::peer::{Hello, Instance, Introduction, Kind, Peer, Reason, Refusal, Welcome, encode};
 
 use super::greeting::{judge_hello, judge_welcome, remedy, who};
 use super::incoming::GREETING_BYTES_MAX;
-use super::link::Process;
+use super::instances::Greeting;
+use super::members::listening_host;
 use super::problems::{Party, ReportWhen};
-use super::{Arrived, Links, Loss, Sender, host_of};
-
-/// Who was heard so lately is alive.
-const ALIVE_WITHIN: Duration = Duration::from_secs(5);
+use super::{Arrived, Links, Loss, Sender};
 
 /// What to do for who connects and is no node.
 pub(super) const PORTS_OF_CLIENTS: &str = "; clients connect to the address of --native, --kafka or --http";
@@ -43,9 +39,9 @@ impl Links {
         };
         match judged {
             Ok(None) => effects.push(Effect::Receive { connection, into: None }),
-            Ok(Some(welcome)) => {
+            Ok(Some(greeting)) => {
                 effects.push(Effect::Receive { connection, into: None });
-                self.handle_welcome(now, to, &welcome, effects);
+                self.handle_welcome(now, to, &greeting, effects);
             }
             Err(refusal) if refusal.reason == Reason::Dismissed.number() => {
                 self.hang_up(connection, effects);
@@ -57,24 +53,33 @@ impl Links {
                 let words =
                     format!("does not work with this node: {}{}", refusal.message, remedy(refusal.reason));
                 self.note(now, to, &words, ReportWhen::AtOnce);
+                if refusal.reason == Reason::Duplicate.number()
+                    && let Some((known, link)) = self.nodes.get_mut(&to.node).zip(self.links.get(&to))
+                {
+                    known.addresses.bar(link.source);
+                }
                 self.lose(now, to, Loss::Silent);
             }
         }
     }
 
-    fn handle_welcome<M>(&mut self, now: Mono, to: Peer, welcome: &Welcome, effects: &mut Effects<M>) {
+    fn handle_welcome<M>(&mut self, now: Mono, to: Peer, greeting: &Greeting, effects: &mut Effects<M>) {
+        let process = greeting.process();
         if let Some(link) = self.links.get_mut(&to) {
-            let process = Process { disk: welcome.from.disk, generation: welcome.from.generation };
             link.handle_welcome(now, process, &mut self.events);
         }
-        self.learn(now, &welcome.from, welcome.version, effects);
+        if !self.is_superseded(greeting) {
+            self.learn(now, greeting, effects);
+            // It was reached at a known address, which is all that a probe would show.
+            self.accept_verified(now, to.node, process, effects);
+        }
         let is_whole = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
         if is_whole && self.problems.handle_over(to.node) && self.speaks() {
             tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.told());
         }
     }
 
-    /// Whoever connected says hello. Who it is, if it is whole and fits.
+    /// Whoever connected says hello. Who it is, if it is whole and fits and needs no verification.
     pub(super) fn handle_greeting<M>(
         &mut self,
         now: Mono,
@@ -83,36 +88,48 @@ impl Links {
     ) -> Option<Sender> {
         let connection = arrived.connection;
         let frame = arrived.greeting()?;
-        let (party, hello) = match Kind::from_number(frame.header.api) {
+        let (mut party, hello) = match Kind::from_number(frame.header.api) {
             Some(Kind::Apply) => {
                 self.handle_application(connection, frame.body, effects);
+                return None;
+            }
+            Some(Kind::Identify) => {
+                self.handle_identify(connection, frame.body, effects);
                 return None;
             }
             Some(Kind::Hello) => (Party::Stranger, frame::decode::<Hello>(frame.body)),
             _ => (Party::Client, Err(frame::FrameError::Malformed)),
         };
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
-        let host = ends.map(|ends| host_of(ends.remote.ip()));
         let judged = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
+            let instance = Instance::from_payload(frame.payload).map_err(|error| no_hello(&error))?;
+            let host = listening_host(&instance, ends.map(|ends| ends.remote.ip()));
             self.check_proof(hello.from.node, proof)?;
             self.check_former(&hello.from)?;
+            self.check_not_barred(hello.from.node)?;
             self.check_claim(&hello, proof, host.as_deref())?;
             let version = judge_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
             self.note_proof(hello.from.node, proof, effects);
-            self.make_way(now, &hello.from, effects)?;
-            Ok((version, hello.from))
+            let greeting = Greeting { from: hello.from, instance, version };
+            self.check_process(now, &greeting)?;
+            Ok(greeting)
         });
         match judged {
-            Ok((version, from)) => {
-                let sender = Sender { peer: who(&from), generation: from.generation };
-                self.incoming.get_mut(&connection)?.greet(sender, from.disk);
-                let welcome = Welcome { version, from: self.this.clone() };
-                effects.push(Effect::Send { connection, segments: encode(Kind::Welcome, &welcome, []) });
-                self.note_seen(now, &from, host);
-                self.learn(now, &from, version, effects);
-                Some(sender)
+            Ok(greeting) => {
+                let welcome = Welcome { version: greeting.version, from: self.this.clone() };
+                let segments = encode(Kind::Welcome, &welcome, [self.instance.to_payload()]);
+                effects.push(Effect::Send { connection, segments });
+                if self.needs_verification(&greeting) {
+                    self.add(Peer { node: greeting.from.node, shard: ShardId(0) }, now);
+                    self.verify(now, connection, greeting);
+                    return None;
+                }
+                self.accept(now, connection, &greeting, effects)
             }
             Err(refusal) => {
+                if refusal.reason == Reason::Duplicate.number() {
+                    party = Party::Duplicate;
+                }
                 let words = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
                 if self.is_claimed() {
                     // For `cluster health`. The log is told by who takes the claim.
@@ -130,46 +147,46 @@ impl Links {
         }
     }
 
-    /// Ends the connection that `from` takes the place of. Refused if its owner lives on, or is a later start.
-    fn make_way<M>(
+    /// Takes `connection` as the one of the shard that has sent `greeting`, in place of an earlier one.
+    pub(super) fn accept<M>(
         &mut self,
         now: Mono,
-        from: &Introduction,
+        connection: ConnectionId,
+        greeting: &Greeting,
         effects: &mut Effects<M>,
-    ) -> Result<(), Refusal> {
-        let refuse = |reason: Reason, message: String| Err(Refusal { reason: reason.number(), message });
-        let mut former = None;
-        for (&connection, incoming) in &self.incoming {
-            let Some(sender) = incoming.from().filter(|sender| sender.peer.node == from.node) else {
-                continue;
-            };
-            if incoming.disk != from.disk && now.since(incoming.heard) < ALIVE_WITHIN {
-                return refuse(Reason::SameNode, format!("two nodes have the id {}", from.node));
-            }
-            if incoming.disk == from.disk && sender.generation > from.generation {
-                return refuse(Reason::Outdated, format!("a later start of node {} is connected", from.node));
-            }
-            if sender.peer == who(from) {
-                former = Some(connection);
-            }
+    ) -> Option<Sender> {
+        let sender = Sender { peer: who(&greeting.from), generation: greeting.from.generation };
+        let former = self
+            .incoming_of(sender.peer.node)
+            .find(|(_, incoming)| incoming.from().is_some_and(|from| from.peer == sender.peer));
+        if let Some((former, _)) = former {
+            self.hang_up(former, effects);
         }
-        if let Some(connection) = former {
-            self.hang_up(connection, effects);
+        let incoming = self.incoming.get_mut(&connection)?;
+        incoming.greet(now, sender, greeting.process());
+        let remote = incoming.ends.map(|ends| ends.remote.ip());
+        self.note_seen(now, greeting, remote);
+        // A verified process is the current one whatever its generation: it may run on a restored directory.
+        if self.needs_verification(greeting) || !self.is_superseded(greeting) {
+            self.learn(now, greeting, effects);
         }
-        Ok(())
+        Some(sender)
+    }
+
+    /// Whether a later start on the same directory is known: then the greeting was delayed.
+    fn is_superseded(&self, greeting: &Greeting) -> bool {
+        self.nodes.get(&greeting.from.node).is_some_and(|known| known.process.supersedes(&greeting.process()))
     }
 
     /// A peer has said who it is: its shards are dialled where they listen.
-    fn learn<M>(&mut self, now: Mono, from: &Introduction, version: u16, effects: &mut Effects<M>) {
+    fn learn<M>(&mut self, now: Mono, greeting: &Greeting, effects: &mut Effects<M>) {
+        let from = &greeting.from;
         let Some(node) = self.nodes.get_mut(&from.node) else { return };
-        if node.disk == from.disk && node.generation > from.generation {
-            return;
-        }
-        node.disk = from.disk;
-        node.generation = from.generation;
-        node.version = version;
+        node.version = greeting.version;
         node.ports.clone_from(&from.ports);
         node.software.clone_from(&from.software);
+        node.name.clone_from(&greeting.instance.name);
+        self.replace_process(now, from.node, greeting.process(), effects);
         let shards = u16::try_from(from.ports.len()).unwrap_or(u16::MAX);
         let is_gone =
             |to: &Peer| to.node == from.node && (to.shard.get() >= shards.max(1) || !self.is_partner(*to));
@@ -188,13 +205,14 @@ impl Links {
 }
 
 /// What a peer answers to hello.
-fn read_answer(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Result<Welcome, Refusal> {
+fn read_answer(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Result<Greeting, Refusal> {
     let malformed = |error: frame::FrameError| not_a_node(&error);
     match Kind::from_number(frame.header.api) {
         Some(Kind::Welcome) => {
             let welcome = frame::decode::<Welcome>(frame.body).map_err(malformed)?;
             judge_welcome(this, to, &welcome)?;
-            Ok(welcome)
+            let instance = Instance::from_payload(frame.payload).map_err(malformed)?;
+            Ok(Greeting { from: welcome.from, instance, version: welcome.version })
         }
         Some(Kind::Refusal) => Err(frame::decode::<Refusal>(frame.body).map_err(malformed)?),
         _ => Err(not_a_node(&frame::FrameError::Malformed)),

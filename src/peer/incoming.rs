@@ -9,6 +9,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT, Frame, FrameError, FrameHeader};
 use ringmain_wire::peer::{Kind, Peer};
 
+use super::instances::{Greeting, Process};
 use super::proof::Proof;
 
 /// Largest frame of the greeting: who has not said hello is made no room for.
@@ -37,8 +38,10 @@ pub(super) struct Incoming {
     pub(super) ends: Option<Ends>,
     /// Its maker has asked to be a member, instead of saying hello.
     pub(super) has_applied: bool,
-    /// The data directory of its node.
-    pub(super) disk: [u8; 16],
+    /// The process at the other end, once it is accepted.
+    pub(super) process: Process,
+    /// Its hello, while the process is being verified. Nothing is received meanwhile.
+    pub(super) unverified: Option<Box<Greeting>>,
     /// When its maker was last heard.
     pub(super) heard: Mono,
     /// The beginning of a frame; lent to the carrier while a large one is received.
@@ -54,7 +57,8 @@ impl Incoming {
             proof,
             ends,
             has_applied: false,
-            disk: [0; 16],
+            process: Process::default(),
+            unverified: None,
             heard: now,
             received: BytesMut::new(),
             lent_bytes: 0,
@@ -67,9 +71,10 @@ impl Incoming {
     }
 
     /// Its maker has said hello, and is welcome.
-    pub(super) fn greet(&mut self, from: Sender, disk: [u8; 16]) {
+    pub(super) fn greet(&mut self, now: Mono, from: Sender, process: Process) {
         self.from = Some(from);
-        self.disk = disk;
+        self.process = process;
+        self.heard = now;
     }
 
     /// When it is closed unless it has said hello by then.

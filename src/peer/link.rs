@@ -7,6 +7,8 @@ use bytes::{Bytes, BytesMut};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
+use super::addresses::Source;
+use super::instances::Process;
 use super::{LinkEvent, Loss, Peer, Unsent};
 
 /// Bytes of frames that may wait for one connection, unless it is a single one.
@@ -41,15 +43,8 @@ pub(super) struct Link {
     told: Reported,
     /// Who answered hello last.
     process: Option<Process>,
-}
-
-/// One life of a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
-    /// The name of its data directory.
-    pub(super) disk: [u8; 16],
-    /// How often it has been started there.
-    pub(super) generation: u32,
+    /// Which address of its node was dialled last.
+    pub(super) source: Source,
 }
 
 #[derive(Debug)]
@@ -100,6 +95,7 @@ impl Link {
             sending: None,
             told: Reported::Nothing,
             process: None,
+            source: Source::Given,
         }
     }
 
@@ -114,6 +110,11 @@ impl Link {
     /// Whether frames go out.
     pub(super) fn is_up(&self) -> bool {
         matches!(self.state, State::Up { .. })
+    }
+
+    /// Whether it is connected to another process than `process`.
+    pub(super) fn is_up_with_other(&self, process: Process) -> bool {
+        self.is_up() && self.process != Some(process)
     }
 
     /// Bytes that it holds: those that wait, and those being sent.
@@ -139,6 +140,13 @@ impl Link {
     pub(super) fn wake(&mut self, now: Mono) {
         if let State::Resting { until } = &mut self.state {
             *until = now;
+        }
+    }
+
+    /// Dials again at once unless it has a connection. The caller abandons the dial that is under way.
+    pub(super) fn redial(&mut self, now: Mono) {
+        if self.connection().is_none() {
+            self.state = State::Resting { until: now };
         }
     }
 
@@ -264,7 +272,7 @@ mod tests {
     const CONNECTION: ConnectionId = ConnectionId { slot: 0, generation: 0 };
 
     fn process(generation: u32) -> Process {
-        Process { disk: [2; 16], generation }
+        Process { disk: [2; 16], generation, instance: 0 }
     }
 
     fn up(now: Mono, events: &mut VecDeque<LinkEvent>) -> Link {
@@ -318,7 +326,7 @@ mod tests {
         let up = |generation| LinkEvent::Up { peer: TO, generation };
         again(process(7), &[up(7)]);
         again(process(8), &[lost, up(8)]);
-        again(Process { disk: [3; 16], generation: 7 }, &[lost, up(7)]);
+        again(Process { disk: [3; 16], ..process(7) }, &[lost, up(7)]);
     }
 
     #[test]

@@ -1,15 +1,18 @@
 //! Which nodes are peers, and where they are looked for. Those that the node was started with say whom to ask first; then nodes come and go
 //! with the metadata. One that has yet to hear of a member learns of it when that one connects.
 
-use std::collections::BTreeMap;
+use core::net::IpAddr;
+use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, ShardId};
-use ringmain_wire::peer::{Hello, Introduction, LAYOUT_VERSION, Peer, Reason, Refusal};
+use ringmain_wire::peer::{Hello, Instance, Introduction, LAYOUT_VERSION, Peer, Reason, Refusal};
 
-use super::{LinkEvent, Links, Loss, PeerAddress, PeerNode, Proof};
+use super::addresses::{Addresses, Source, ip_of};
+use super::instances::{Greeting, Process};
+use super::{LinkEvent, Links, Loss, PeerAddress, Proof, host_of};
 
 /// Most peers: far more than a cluster has members.
 const PEERS_MAX: usize = 256;
@@ -20,46 +23,34 @@ pub const fn copy_of(disk: [u8; 16]) -> u64 {
     u64::from_le_bytes([a, b, c, d, e, f, g, h])
 }
 
-/// Who says where a node is, in the order in which that is tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
-    /// What this node was started with.
-    Given,
-    Metadata,
-    /// From there it has connected.
-    Seen,
-}
-
-/// Where a node may be.
+/// What is known of another node.
 #[derive(Debug)]
-pub(super) struct Addresses {
-    /// One at least.
-    known: BTreeMap<Source, PeerAddress>,
-    tried: Source,
+pub(super) struct PeerNode {
+    pub(super) addresses: Addresses,
+    /// The process that is taken for it; all zeroes before it was heard.
+    pub(super) process: Process,
+    /// Processes that were found to run on copies of its data directory, the latest first.
+    pub(super) duplicates: VecDeque<Process>,
+    /// Of the protocol, the newest that both nodes speak; 0 before it was heard.
+    pub(super) version: u16,
+    pub(super) software: String,
+    /// The DNS name that it wants to be known by; empty if it has none.
+    pub(super) name: String,
+    /// By shard; none before it was heard.
+    pub(super) ports: Vec<u16>,
 }
 
-impl Addresses {
-    fn new(source: Source, address: PeerAddress) -> Self {
-        Self { known: BTreeMap::from([(source, address)]), tried: source }
-    }
-
-    /// The one that is dialled.
-    pub(super) fn tried(&self) -> &PeerAddress {
-        &self.known[&self.tried]
-    }
-
-    /// The one for people and clients: a name, which certificates may have, goes before what was only seen.
-    pub(super) fn told(&self) -> &PeerAddress {
-        let named = self.known.range(..Source::Seen).next_back().filter(|_| self.tried == Source::Seen);
-        named.map_or_else(|| self.tried(), |(_, address)| address)
-    }
-
-    /// The node was not found there.
-    pub(super) fn try_next(&mut self) {
-        let sources = || self.known.keys().copied();
-        let is_other = |source: &Source| self.known[source] != *self.tried();
-        let next = sources().filter(|source| *source > self.tried).chain(sources()).find(is_other);
-        self.tried = next.unwrap_or(self.tried);
+impl PeerNode {
+    fn new(addresses: Addresses) -> Self {
+        Self {
+            addresses,
+            process: Process::default(),
+            duplicates: VecDeque::new(),
+            version: 0,
+            software: String::new(),
+            name: String::new(),
+            ports: Vec::new(),
+        }
     }
 }
 
@@ -76,6 +67,11 @@ pub(super) struct Roster {
     pub(super) needs_certificate: bool,
     /// Where a cluster is found that takes this node, which has no peers, for its member.
     claimed_from: Option<String>,
+    /// The entry of this node in `--peers`; its host is empty if that is not known.
+    own_address: Option<PeerAddress>,
+    /// The metadata has this node at another address than `--peers`. This may be a restored copy, whose metadata describes the original
+    /// cluster, so the addresses in it do not count for the nodes in `--peers`.
+    is_relocated: bool,
 }
 
 impl Links {
@@ -84,6 +80,11 @@ impl Links {
     pub fn with_certificates_needed(mut self, are_needed: bool) -> Self {
         self.roster.needs_certificate = are_needed;
         self
+    }
+
+    /// Sets the host that this node listens on. Peers dial it there instead of at the source address of its connections.
+    pub fn set_host(&mut self, host: &str) {
+        host.clone_into(&mut self.instance.host);
     }
 
     /// Whether a peer has said that this node has been decommissioned.
@@ -104,10 +105,29 @@ impl Links {
         former: &BTreeMap<NodeId, u64>,
         effects: &mut Effects<M>,
     ) {
-        members.for_each(|address| self.note_address(now, Source::Metadata, address));
+        let (own, others): (Vec<_>, Vec<_>) = members.partition(|address| address.node == self.this.node);
+        if let Some(recorded) = own.first() {
+            self.confirm_name(&recorded.host);
+            self.roster.is_relocated |= self.roster.own_address.as_ref().is_some_and(|given| {
+                given.port != recorded.port || !given.host.is_empty() && given.host != recorded.host
+            });
+        }
+        for address in others {
+            let is_given = self
+                .nodes
+                .get(&address.node)
+                .is_some_and(|known| known.addresses.get(Source::Given).is_some());
+            if !(self.roster.is_relocated && is_given) {
+                self.note_address(now, Source::Metadata, address);
+            }
+        }
         for (&node, &disk) in former {
             // Its number may be that of a later member, of which the metadata here has yet to tell.
-            if self.nodes.get(&node).is_some_and(|known| known.version == 0 || copy_of(known.disk) == disk) {
+            if self
+                .nodes
+                .get(&node)
+                .is_some_and(|known| known.version == 0 || copy_of(known.process.disk) == disk)
+            {
                 self.part_with(node, effects);
             }
         }
@@ -117,19 +137,18 @@ impl Links {
     /// A node may be found there.
     pub(super) fn note_address(&mut self, now: Mono, source: Source, address: PeerAddress) {
         let node = address.node;
-        if node == self.this.node || self.is_closed {
+        if self.is_closed {
+            return;
+        }
+        if node == self.this.node {
+            self.roster.own_address = Some(address);
             return;
         }
         if let Some(known) = self.nodes.get_mut(&node) {
-            known.addresses.known.insert(source, address);
+            known.addresses.insert(source, address);
             return;
         }
-        let addresses = Addresses::new(source, address);
-        let software = String::new();
-        self.nodes.insert(
-            node,
-            PeerNode { addresses, disk: [0; 16], generation: 0, version: 0, software, ports: Vec::new() },
-        );
+        self.nodes.insert(node, PeerNode::new(Addresses::new(source, address)));
         // The first shard listens where the node is found, and says where the others do.
         self.add(Peer { node, shard: ShardId(0) }, now);
     }
@@ -138,11 +157,8 @@ impl Links {
         self.nodes.remove(&node);
         self.problems.handle_over(node);
         self.dials.retain(|_, to| to.node != node);
-        let incoming = self
-            .incoming
-            .iter()
-            .filter(|(_, incoming)| incoming.from().is_some_and(|from| from.peer.node == node));
-        let mut connections: Vec<ConnectionId> = incoming.map(|(&connection, _)| connection).collect();
+        let mut connections: Vec<ConnectionId> =
+            self.incoming_of(node).map(|(connection, _)| connection).collect();
         for (peer, link) in self.links.extract_if(.., |to, _| to.node == node) {
             connections.extend(link.connection());
             self.events.push_back(LinkEvent::Lost { peer, loss: Loss::Refused });
@@ -202,8 +218,10 @@ impl Links {
         Err(Refusal { reason: Reason::Cluster.number(), message })
     }
 
-    /// A peer has connected from this host. In a cluster whose nodes never change, only what it was started with counts.
-    pub(super) fn note_seen(&mut self, now: Mono, from: &Introduction, host: Option<String>) {
+    /// A peer has connected from `remote`. In a cluster whose nodes never change, only what it was started with counts.
+    pub(super) fn note_seen(&mut self, now: Mono, greeting: &Greeting, remote: Option<IpAddr>) {
+        let from = &greeting.from;
+        let host = listening_host(&greeting.instance, remote);
         self.roster.heard_of = self.roster.heard_of.or(from.cluster);
         if let Some((host, &port)) = host.zip(from.ports.first())
             && (self.roster.former.is_some() || !self.nodes.contains_key(&from.node))
@@ -213,19 +231,9 @@ impl Links {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_is_looked_for_at_each_address_in_turn_and_told_of_by_its_name() {
-        let at = |host: &str| PeerAddress { node: NodeId(2), host: host.to_owned(), port: 1 };
-        let mut addresses = Addresses::new(Source::Given, at("old"));
-        addresses.known.extend([(Source::Metadata, at("new")), (Source::Seen, at("127.0.0.9"))]);
-        let mut next = || {
-            addresses.try_next();
-            [addresses.tried().host.clone(), addresses.told().host.clone()]
-        };
-        assert_eq!([next(), next(), next()], [["new", "new"], ["127.0.0.9", "new"], ["old", "old"]]);
-    }
+/// The host at which a process that has connected from `remote` listens: the IP address that it has bound, if that is reachable from here.
+pub(super) fn listening_host(instance: &Instance, remote: Option<IpAddr>) -> Option<String> {
+    let is_reachable =
+        |bound: &IpAddr| !bound.is_loopback() || remote.is_some_and(|remote| remote.is_loopback());
+    ip_of(&instance.host).filter(is_reachable).or(remote).map(host_of)
 }

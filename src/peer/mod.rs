@@ -7,15 +7,20 @@
 //! silence is only noticed when it keeps something from being sent.
 //!
 //! Reading order: `link` (the way there), `incoming` (the way back), `hello` (how both begin), `greeting` (who talks to whom),
-//! `members` (who the others are), `applicants` (who wants to be one), `problems` (what the log says of them).
+//! `members` (who the others are), `addresses` and `discovery` (where they are), `instances` (which process is which node), `probes`,
+//! `applicants` (who wants to be one), `problems` (what the log says of them).
 
+mod addresses;
 mod applicants;
+mod discovery;
 mod greeting;
 mod hello;
 mod incoming;
+mod instances;
 mod link;
 mod members;
 mod partners;
+mod probes;
 mod problems;
 mod proof;
 
@@ -28,16 +33,20 @@ use ringmain_shard::effect::{DialToken, Effect, Effects};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, Received};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, ShardId};
-use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
+use ringmain_wire::peer::{Hello, Instance, VERSION, VERSION_MIN};
 pub use ringmain_wire::peer::{Introduction, Kind, Peer, encode};
 
+use addresses::Source;
+pub(crate) use addresses::ip_of;
 pub use applicants::{Applicant, host_of};
+use discovery::Discovery;
 use incoming::Incoming;
 pub use incoming::{Arrived, PeerFrame, Sender};
 pub use link::QUEUE_BYTES_MAX;
 use link::{Due, Link};
 pub use members::copy_of;
-use members::{Addresses, Roster, Source};
+use members::{PeerNode, Roster};
+use probes::{Outcome, Probes};
 use problems::{Party, Problems, ReportWhen};
 pub use proof::Proof;
 
@@ -124,6 +133,7 @@ pub struct PeerStatus {
 #[derive(Debug)]
 pub struct Links {
     this: Introduction,
+    instance: Instance,
     nodes: BTreeMap<NodeId, PeerNode>,
     links: BTreeMap<Peer, Link>,
     outgoing: BTreeMap<ConnectionId, Peer>,
@@ -147,26 +157,16 @@ pub struct Links {
     certified: BTreeSet<NodeId>,
     roster: Roster,
     applicants: VecDeque<Applicant>,
-}
-
-/// What is known of another node.
-#[derive(Debug)]
-struct PeerNode {
-    addresses: Addresses,
-    disk: [u8; 16],
-    generation: u32,
-    /// Of the protocol, the newest that both nodes speak; 0 before it was heard.
-    version: u16,
-    software: String,
-    /// By shard; none before it was heard.
-    ports: Vec<u16>,
+    probes: Probes,
+    discovery: Discovery,
 }
 
 impl Links {
-    /// Of the shard that says `this` of itself, to the shards of `peers`.
+    /// Of the shard that says `this` of itself, to the shards of `peers`. An entry for its own node says where that listens.
     pub fn new(this: Introduction, peers: Vec<PeerAddress>) -> Self {
         let mut links = Self {
             this,
+            instance: Instance::default(),
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
             outgoing: BTreeMap::new(),
@@ -184,6 +184,8 @@ impl Links {
             certified: BTreeSet::new(),
             roster: Roster::default(),
             applicants: VecDeque::new(),
+            probes: Probes::default(),
+            discovery: Discovery::default(),
         };
         peers.into_iter().for_each(|address| links.note_address(Mono(0), Source::Given, address));
         links
@@ -217,7 +219,9 @@ impl Links {
 
     /// Whether a connection is one of these.
     pub fn has(&self, connection: ConnectionId) -> bool {
-        self.outgoing.contains_key(&connection) || self.incoming.contains_key(&connection)
+        self.outgoing.contains_key(&connection)
+            || self.incoming.contains_key(&connection)
+            || self.probes.has(connection)
     }
 
     /// How many shards a node has, once it was heard.
@@ -312,6 +316,9 @@ impl Links {
         proof: Proof,
         effects: &mut Effects<M>,
     ) {
+        if self.probes.has_dial(dial) {
+            return self.handle_probe_connected(now, dial, (connection, proof), effects);
+        }
         let Some(to) = self.dials.remove(&dial).filter(|to| self.links.contains_key(to)) else {
             effects.push(Effect::Close { connection });
             return;
@@ -331,12 +338,13 @@ impl Links {
         let from = self.this.clone();
         let hello = Hello { version_min: self.version_min, version_max: VERSION, node, shard, from };
         effects.push(Effect::Receive { connection, into: None });
-        effects.push(Effect::Send { connection, segments: encode(Kind::Hello, &hello, []) });
+        let segments = encode(Kind::Hello, &hello, [self.instance.to_payload()]);
+        effects.push(Effect::Send { connection, segments });
     }
 
     /// A connection that was asked for could not be made.
     pub fn handle_connect_failed(&mut self, now: Mono, dial: DialToken, error: &DialError) {
-        let Some(to) = self.dials.remove(&dial) else { return };
+        let Some(to) = self.dials.remove(&dial) else { return self.handle_probe_failed(now, dial) };
         let loss = if *error == DialError::Refused { Loss::Refused } else { Loss::Silent };
         let report_when = match error {
             DialError::Unresolved(_) => ReportWhen::AtOnce,
@@ -359,7 +367,10 @@ impl Links {
             self.handle_answer(now, to, connection, &data, effects);
             return None;
         }
-        let incoming = self.incoming.get_mut(&connection)?;
+        let Some(incoming) = self.incoming.get_mut(&connection) else {
+            self.handle_probe_received(now, connection, &data, effects);
+            return None;
+        };
         let Some(mut arrived) = incoming.handle_received(now, connection, data) else {
             self.hang_up(connection, effects);
             return None;
@@ -377,7 +388,9 @@ impl Links {
         match arrived.error {
             None => {
                 incoming.put_back(arrived);
-                effects.push(incoming.receive(connection));
+                if incoming.unverified.is_none() {
+                    effects.push(incoming.receive(connection));
+                }
             }
             Some(error) => {
                 let (party, remedy) = match arrived.from {
@@ -404,6 +417,7 @@ impl Links {
     /// A connection is gone.
     pub fn handle_closed(&mut self, now: Mono, connection: ConnectionId) {
         self.end_incoming(connection);
+        self.finish_probe(now, connection, Outcome::Vacant);
         if let Some(to) = self.outgoing.remove(&connection) {
             self.lose(now, to, Loss::Closed);
         }
@@ -459,9 +473,11 @@ impl Links {
         self.is_closed = true;
         self.due = None;
         self.links.clear();
+        self.discovery = Discovery::default();
         let outgoing = core::mem::take(&mut self.outgoing).into_keys();
         let incoming = core::mem::take(&mut self.incoming).into_keys();
-        effects.extend(outgoing.chain(incoming).map(|connection| Effect::Close { connection }));
+        let all = outgoing.chain(incoming).chain(self.probes.abandon());
+        effects.extend(all.map(|connection| Effect::Close { connection }));
     }
 
     fn add(&mut self, to: Peer, now: Mono) {
@@ -476,12 +492,15 @@ impl Links {
     }
 
     fn handle_due<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+        self.poll_names(now);
+        self.poll_probes(now, effects);
         for (&to, link) in &mut self.links {
             match link.poll_due(now, &mut self.events) {
                 None => {}
                 Some(Due::Dial) => {
                     let PeerNode { addresses, ports, .. } = &self.nodes[&to.node];
-                    let address = addresses.tried();
+                    let Some((source, address)) = addresses.to_dial() else { continue };
+                    link.source = source;
                     let port = match to.shard {
                         ShardId(0) => address.port,
                         shard => ports[usize::from(shard.get())],
@@ -503,7 +522,8 @@ impl Links {
             effects.push(Effect::Close { connection });
         }
         let links = self.links.values().filter_map(Link::deadline);
-        self.due = links.chain(self.incoming.values().filter_map(Incoming::deadline)).min();
+        let probes = self.probes.deadline().into_iter().chain(self.discovery.deadline());
+        self.due = links.chain(probes).chain(self.incoming.values().filter_map(Incoming::deadline)).min();
     }
 
     fn lose(&mut self, now: Mono, to: Peer, loss: Loss) {
@@ -511,6 +531,7 @@ impl Links {
             self.nodes.get_mut(&to.node).filter(|_| to.shard == ShardId(0) && loss != Loss::Closed)
         {
             node.addresses.try_next();
+            self.probe_seeds(now);
         }
         if let Some(link) = self.links.get_mut(&to) {
             link.lose(now, loss, &mut self.events);

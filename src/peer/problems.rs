@@ -31,6 +31,8 @@ pub(super) enum Party {
     Stranger,
     /// Whoever connects and speaks another protocol, as clients do at the wrong port. Nothing is wrong with the cluster then.
     Client,
+    /// A second instance of a running peer. It is kept out, so nothing is wrong with the cluster.
+    Duplicate,
 }
 
 #[derive(Debug)]

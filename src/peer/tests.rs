@@ -84,6 +84,19 @@ impl Net {
         self.places.len() - 1
     }
 
+    /// Starts a process with one shard and an instance id, as nodes of this release have.
+    fn start_instance(&mut self, node: u32, generation: u32, port: u16) {
+        let index = self.place(introduction(node, 0, generation, &[port]), port);
+        self.places[index].links.set_instance(index as u64 + 1);
+        self.run();
+    }
+
+    /// The process that the shard at `port` takes for `node`, by the port at which that listens.
+    fn accepted(&self, port: u16, node: u32) -> Option<u16> {
+        let instance = self.places[self.at(port)].links.instance_of(NodeId(node));
+        instance.checked_sub(1).map(|index| self.places[index as usize].links.introduction().ports[0])
+    }
+
     /// The shard that listens at `port`.
     fn at(&self, port: u16) -> usize {
         self.places.iter().position(|place| place.port == port).expect("it was started")
@@ -386,6 +399,74 @@ fn whoever_does_not_fit_is_refused_with_a_reason_that_both_sides_know() {
         "{problem}"
     );
     assert_eq!(net.reached(10), 2, "the first goes on");
+}
+
+/// Three nodes with one shard each, in generation 5.
+fn three_instances() -> Net {
+    let mut net = Net::default();
+    (1..=3).for_each(|node| net.start_instance(node, 5, 10 * node as u16));
+    net
+}
+
+#[test]
+fn a_copy_of_a_running_node_is_never_heard_whatever_its_generation() {
+    for generation in [4, 5, 6] {
+        let mut net = three_instances();
+        net.events.clear();
+        net.start_instance(3, generation, 40);
+        let _ = net.send(40, peer(1, 0), b"from the copy");
+        net.run_until(net.now + Duration::from_secs(10));
+        let problem = net.problem(40, 1).unwrap_or_default();
+        assert!(problem.contains("node 3 runs at host:30, and a second instance"), "{problem}");
+        assert_eq!(net.heard, []);
+        assert!(net.events.iter().all(|(index, _)| *index == net.at(40)), "{:?}", net.events);
+        assert_eq!(net.places[net.at(10)].links.stranger(net.now), None, "the cluster is healthy");
+
+        // Node 1 forgets the copy, and there is no original to find.
+        net.kill(30);
+        net.kill(10);
+        net.start_instance(1, 6, 10);
+        net.run_until(net.now + Duration::from_secs(10));
+        assert_eq!(net.accepted(10, 3), None);
+    }
+}
+
+#[test]
+fn a_copy_is_refused_by_a_node_that_has_not_met_the_original_yet() {
+    let mut net = Net::default();
+    net.start_instance(3, 5, 30);
+    net.start_instance(3, 6, 40);
+    net.run_until(net.now + Duration::from_secs(3));
+    net.start_instance(1, 5, 10);
+    net.run_until(net.now + Duration::from_secs(3));
+    assert_eq!(net.accepted(10, 3), Some(30));
+    assert!(net.problem(40, 1).is_some_and(|problem| problem.contains("a second instance")));
+}
+
+#[test]
+fn a_restart_or_a_move_is_accepted_at_once() {
+    let mut net = three_instances();
+    let mut port = 30;
+    for (generation, next) in [(6, 30), (7, 40)] {
+        net.kill(port);
+        port = next;
+        net.start_instance(3, generation, port);
+        net.send(port, peer(1, 0), b"back").unwrap();
+        assert_eq!(net.heard.pop().map(|(_, from, _)| from.generation), Some(generation));
+    }
+}
+
+#[test]
+fn a_node_that_cannot_be_dialled_keeps_its_place_while_it_sends() {
+    let mut net = three_instances();
+    let original = net.at(30);
+    net.places[original].reach = Reach::Silent;
+    net.start_instance(3, 6, 40);
+    for _ in 0..30 {
+        net.send(30, peer(1, 0), b"alive").unwrap();
+        net.run_until(net.now + Duration::from_millis(100));
+        assert_eq!(net.accepted(10, 3), Some(30));
+    }
 }
 
 #[test]

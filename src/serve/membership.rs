@@ -8,8 +8,9 @@ use ringmain_wire::peer::{Admission, Application, Introduction, Site, VERSION};
 use super::ports::Ports;
 use super::setup::{ClusterSetup, Setup};
 use super::{ServeError, joining};
+use crate::boot::directory::DirectoryError;
 use crate::boot::disk::DataDirectory;
-use crate::boot::{self, BootError, Booted};
+use crate::boot::{self, BootError, Booted, Claim};
 use crate::host::ShardHost;
 use crate::peer::{Links, PeerAddress, copy_of};
 use crate::tls::Tls;
@@ -38,10 +39,10 @@ impl Arrival {
             return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
         }
         // One that is neither is refused by the start, and must not have become a member before.
-        let joins = setup.cluster.as_ref().is_some_and(|cluster| !cluster.join.is_empty());
-        let admission = if joins && boot::is_new(directory) {
-            *disk = boot::name_disk(directory, *disk).map_err(|error| ServeError::Boot(error.into()))?;
-            apply(setup, wanted, *disk, ports, tls)?
+        let join = setup.cluster.as_ref().map_or(&[][..], |cluster| &cluster.join);
+        let admission = if !join.is_empty() && boot::is_new(directory) {
+            *disk = boot::name_disk(directory, *disk).map_err(failed)?;
+            apply(setup, join, wanted, *disk, ports, tls)?
         } else {
             None
         };
@@ -52,16 +53,16 @@ impl Arrival {
     }
 }
 
-/// Asks to be a member, if it is told of a cluster to join.
+/// Asks to be a member, if there are `seeds` to ask.
 fn apply(
     setup: &Setup,
+    seeds: &[(String, u16)],
     node: Option<NodeId>,
     disk: [u8; 16],
     ports: &Ports,
     tls: Option<&Tls>,
 ) -> Result<Option<Admission>, ServeError> {
-    let Some((cluster, rpc)) =
-        setup.cluster.as_ref().filter(|cluster| !cluster.join.is_empty()).zip(ports.addresses.rpc)
+    let Some((cluster, rpc)) = setup.cluster.as_ref().filter(|_| !seeds.is_empty()).zip(ports.addresses.rpc)
     else {
         return Ok(None);
     };
@@ -71,11 +72,29 @@ fn apply(
         rack: setup.rack.clone(),
     };
     let application = Application { version_max: VERSION, node, disk, site };
-    joining::ask(&cluster.join, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
+    joining::ask(seeds, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
 }
 
 fn refuse(words: String) -> ServeError {
     ServeError::Boot(BootError::Identity(words))
+}
+
+fn failed(error: DirectoryError) -> ServeError {
+    ServeError::Boot(error.into())
+}
+
+/// Makes the refusal durable if `error` says that a cluster has claimed this node, and returns the error to report.
+pub(super) fn record_claim(error: ServeError, directory: &mut DataDirectory, node: NodeId) -> ServeError {
+    let ServeError::Storage(message) = &error else { return error };
+    let Some(address) = Claim::claimant(message) else { return error };
+    if let Err(error) = Claim::record(directory, address) {
+        tracing::error!("the next start may serve alone, because the refusal was not stored: {error}");
+    }
+    refuse_claimed(directory, node, address)
+}
+
+fn refuse_claimed(directory: &DataDirectory, node: NodeId, address: &str) -> ServeError {
+    refuse(Claim::refusal(node, address, &directory.root().display().to_string()))
 }
 
 /// What each shard is told of other nodes, beside its links with them.
@@ -87,7 +106,7 @@ pub(super) struct Among {
     native_host: String,
     /// It has no peers, and listens for the first.
     is_alone: bool,
-    /// This start has made its data directory.
+    /// A cluster that claims it stops it.
     is_new: bool,
 }
 
@@ -121,6 +140,8 @@ pub(super) struct Membership {
     this: Introduction,
     /// Whom it asks first.
     addresses: Vec<PeerAddress>,
+    /// Whom it asks where the members are, while some cannot be reached.
+    seeds: Vec<(String, u16)>,
     needs_tls: bool,
     needs_certificates: bool,
 }
@@ -129,6 +150,7 @@ impl Membership {
     pub(super) fn of(
         setup: &Setup,
         Arrival { node, mut admission }: Arrival,
+        directory: &mut DataDirectory,
         booted: &Booted,
         ports: &mut Ports,
         tls: Option<&Tls>,
@@ -156,9 +178,19 @@ impl Membership {
         let others: Vec<NodeId> =
             catalog.members().iter().map(|member| member.node).filter(|other| *other != node).collect();
         let knows_the_way = catalog.shows_the_way(ReplicaId { node, copy: copy_of(disk) });
+        let stored = boot::load_seeds(directory).map_err(failed)?;
+        let seeds = match cluster {
+            Some(cluster) if !cluster.join.is_empty() => cluster.join.clone(),
+            Some(cluster) if cluster.peers.is_empty() => stored.clone(),
+            // `--peers` overrides them: on a restored copy they lead to the original cluster.
+            _ => Vec::new(),
+        };
         if admission.is_none() && !knows_the_way {
             // It ended before it had learnt where the others are.
-            admission = apply(setup, Some(node), disk, ports, tls)?;
+            admission = apply(setup, &seeds, Some(node), disk, ports, tls)?;
+        }
+        if !seeds.is_empty() && seeds != stored {
+            boot::store_seeds(directory, &seeds).map_err(failed)?;
         }
         let mut addresses = cluster.map(|cluster| cluster.peers.clone()).unwrap_or_default();
         let told = admission.iter().flat_map(|admission| admission.members.iter().cloned());
@@ -178,6 +210,10 @@ impl Membership {
             )));
         }
         let is_alone = addresses.is_empty() && !is_copy;
+        let claim = Claim::of(directory, booted).map_err(failed)?;
+        if is_alone && let Claim::Recorded(address) = &claim {
+            return Err(refuse_claimed(directory, node, address));
+        }
         if is_alone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
             tracing::warn!("--accept-loss changes nothing: this node has no others to lose");
         }
@@ -199,11 +235,12 @@ impl Membership {
                 rack: setup.rack.clone(),
                 native_host,
                 is_alone,
-                is_new: booted.report.is_new,
+                is_new: claim == Claim::Stops,
             },
             peers: addresses.len().max(others.len()),
             this,
             addresses,
+            seeds,
             needs_tls: tls.is_some_and(Tls::is_required),
             needs_certificates: tls.is_some_and(|tls| tls.nodes().is_some()),
         })
@@ -211,8 +248,13 @@ impl Membership {
 
     /// Those of a shard; none where the node listens for no others.
     pub(super) fn links(&self, shard: ShardId) -> Option<Links> {
-        self.among.cluster.as_ref()?;
-        let links = Links::new(Introduction { shard, ..self.this.clone() }, self.addresses.clone());
+        let cluster = self.among.cluster.as_ref()?;
+        let host = cluster.rpc_host.clone().unwrap_or_default();
+        let own = self.this.ports.first().filter(|_| !cluster.peers.is_empty());
+        let own = own.map(|&port| PeerAddress { node: self.this.node, host, port });
+        let addresses = self.addresses.iter().cloned().chain(own).collect();
+        let links = Links::new(Introduction { shard, ..self.this.clone() }, addresses);
+        let links = links.with_seeds(&self.seeds).with_name(cluster.rpc_name.clone());
         Some(links.with_tls_needed(self.needs_tls).with_certificates_needed(self.needs_certificates))
     }
 }

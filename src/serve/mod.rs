@@ -64,7 +64,7 @@ pub use error::ServeError;
 pub use group_limits::GroupLimits;
 pub(crate) use host_memory::{SHARD_BYTES_MIN, shards_with_room};
 pub use loopback::LoopbackPorts;
-use membership::{Arrival, Membership};
+use membership::{Arrival, Membership, record_claim};
 use ports::Addresses;
 pub(crate) use ports::{RPC_SHARDS_PORT, overlap};
 use reserve::Reserves;
@@ -272,7 +272,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
 
-    let membership = Membership::of(setup, arrival, &booted, &mut ports, tls.as_deref())?;
+    let membership = Membership::of(setup, arrival, &mut directory, &booted, &mut ports, tls.as_deref())?;
     let files = FileShare::of(descriptors, options.shards, membership.peers);
     files.tell_if_low(descriptors);
     let room = files.connections_max as u64 * u64::from(options.shards);
@@ -399,7 +399,10 @@ impl Node {
             tokio::select! {
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,
-                    ShardEvent::Ended(shard) => return Err(self.shards.why_ended(shard)),
+                    ShardEvent::Ended(shard) => {
+                        let error = self.shards.why_ended(shard);
+                        return Err(record_claim(error, &mut self.directory, self.addresses.node));
+                    }
                 },
                 _ = stop.next() => return Ok(Start::Stopped),
             }
@@ -466,7 +469,8 @@ impl Node {
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => {}
                     ShardEvent::Ended(shard) => {
-                        self.shards.check_ended(shard)?;
+                        let ended = self.shards.check_ended(shard);
+                        ended.map_err(|error| record_claim(error, &mut self.directory, self.addresses.node))?;
                         running -= 1;
                     }
                 },

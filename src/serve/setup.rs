@@ -53,6 +53,8 @@ pub(super) struct ClusterSetup {
     pub(super) or_any_port: bool,
     /// At which they find it, if that is known.
     pub(super) rpc_host: Option<String>,
+    /// A DNS name that replaces that host once they have reached it there.
+    pub(super) rpc_name: Option<String>,
     /// Where they are found.
     pub(super) peers: Vec<PeerAddress>,
     /// Hosts and ports of nodes of the cluster that it is to join.
@@ -119,6 +121,7 @@ impl Setup {
             rpc,
             or_any_port: false,
             rpc_host: (!rpc.ip().is_unspecified()).then(|| host_of(rpc.ip())),
+            rpc_name: None,
             peers,
             join: Vec::new(),
             catch_up_rate: CATCH_UP_RATE_DEFAULT,
@@ -142,6 +145,12 @@ impl Setup {
             cluster.rpc_host = host;
         }
         self
+    }
+
+    /// Sets the DNS name by which other nodes know this one, provided that they reach it there. It has no effect without other nodes.
+    #[must_use]
+    pub fn with_rpc_name(self, rpc_name: Option<String>) -> Self {
+        Self { cluster: self.cluster.map(|cluster| ClusterSetup { rpc_name, ..cluster }), ..self }
     }
 
     /// The same; if so, it listens for other nodes at the port that its cluster knows, or at any where the one that it was given is taken.

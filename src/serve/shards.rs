@@ -21,8 +21,6 @@ use super::membership::Among;
 use super::{Driver, ServeError};
 use crate::access::login::Logins;
 use crate::access::seats::Seats;
-use crate::boot::BootError;
-use crate::cluster::growth::DISK_LOST;
 use crate::groups::GroupSettings;
 use crate::host::mail::Mail;
 use crate::host::surroundings::EncryptionTold;
@@ -130,12 +128,7 @@ impl Shards {
                 Ok(())
             }
             Some(Ok(Ended { reason: StopReason::StorageFailed { message }, .. })) => {
-                // A loop knows no other reason to end of its own accord.
-                Err(if message.starts_with(DISK_LOST) {
-                    ServeError::Boot(BootError::Identity(message))
-                } else {
-                    ServeError::Storage(message)
-                })
+                Err(ServeError::Storage(message))
             }
             Some(Err(RunError::Ring(error))) => Err(ServeError::Ring(error)),
             Some(Err(RunError::Host(never))) => match never {},

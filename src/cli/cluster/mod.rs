@@ -2,6 +2,7 @@
 
 mod balance;
 mod decommission;
+mod detach;
 mod health;
 mod info;
 mod moves;
@@ -15,6 +16,7 @@ use clap::Subcommand;
 
 use self::balance::BalanceArguments;
 use self::decommission::DecommissionArguments;
+use self::detach::DetachArguments;
 use self::health::HealthArguments;
 use self::info::InfoArguments;
 use self::reassign::ReassignArguments;
@@ -36,6 +38,8 @@ pub(super) enum ClusterVerb {
     Balance(BalanceArguments),
     /// Go on without data directories that are lost for good; says first what that costs.
     Recover(RecoverArguments),
+    /// Let a stopped node run alone although a cluster has claimed it as a member.
+    Detach(DetachArguments),
 }
 
 /// Runs one of them.
@@ -47,5 +51,6 @@ pub(super) fn run(verb: &ClusterVerb, format: Format) -> Result<(), Failure> {
         ClusterVerb::Decommission(arguments) => decommission::run(arguments, format),
         ClusterVerb::Balance(arguments) => balance::run(arguments, format),
         ClusterVerb::Recover(arguments) => recover::run(arguments, format),
+        ClusterVerb::Detach(arguments) => detach::run(arguments, format),
     }
 }

@@ -14,7 +14,7 @@ use crate::cli::config::keys::parse_demand;
 use crate::cli::config::peers::{parse_join, parse_peers};
 use crate::cli::failure::Failure;
 use crate::cli::size::parse_size;
-use crate::peer::{PeerAddress, RPC_PORT_DEFAULT};
+use crate::peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
 use crate::serve::{ServeOptions, Setup};
 
 #[derive(Debug, Args)]
@@ -24,7 +24,8 @@ pub(super) struct ClusterArguments {
     /// taken or --native is not the default].
     #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.rpc"))]
     rpc: Option<String>,
-    /// With an empty data directory: join the cluster, or the single node, that listens for others there.
+    /// With an empty data directory: join the cluster, or the single node, that listens for others there. A member asks there for nodes
+    /// that it cannot reach.
     #[arg(long, value_name = "ADDR,…", value_parser = checked("node.join"))]
     join: Option<String>,
     /// The nodes that found a cluster together, and where they are found; give all of them the same list.
@@ -64,11 +65,23 @@ impl ClusterArguments {
             return Ok(setup);
         };
         let advertised = values.get("listen.advertise", parse_advertised)?.map(|(host, _)| host);
-        let setup =
-            setup.with_peers(rpc, peers).with_any_rpc_port(or_any_port).with_rpc_host(host).with_join(join);
+        let name = own_name(values, advertised.as_deref());
+        let setup = setup
+            .with_peers(rpc, peers)
+            .with_rpc_name(name)
+            .with_any_rpc_port(or_any_port)
+            .with_rpc_host(host)
+            .with_join(join);
         let setup = setup.with_catch_up_rate(values.get("cluster.catch_up_rate", parse_size)?);
         Ok(setup.with_native_host(advertised).with_loss_accepted(self.accept_loss))
     }
+}
+
+/// The DNS name in `--rpc`, else the advertised one. Nodes in `--peers` have their names from there.
+fn own_name(values: &Values, advertised: Option<&str>) -> Option<String> {
+    let rpc = values.text("listen.rpc").and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
+    let name = rpc.into_iter().chain(advertised).find(|host| ip_of(host).is_none() && !is_here(host));
+    name.filter(|_| values.text("node.peers").is_none()).map(str::to_owned)
 }
 
 /// A node that listens for others.
@@ -198,8 +211,7 @@ pub(super) fn shares_host(values: &Values, node: NodeId) -> Result<bool, Failure
 }
 
 fn is_here(host: &str) -> bool {
-    let literal = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || literal.is_ok_and(|literal| literal.is_loopback())
+    host == "localhost" || ip_of(host).is_some_and(|literal| literal.is_loopback())
 }
 
 const fn loopback(port: u16) -> SocketAddr {

@@ -132,3 +132,23 @@ fn the_scrub_has_a_rate_and_a_period_or_is_off() {
     let hint = "use --scrub-rate 64KiB or more, or --scrub-every off";
     assert_eq!(scrub(&["--scrub-rate", "1"]), Err(refused.hint(hint)));
 }
+
+#[test]
+fn a_node_with_peers_keeps_the_id_in_its_directory() {
+    use crate::boot::disk::DataDirectory;
+    use crate::boot::{BootOptions, Entropy, boot};
+
+    let root = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", root.path().to_str().unwrap(), "--peers", "1@127.0.0.1:5,2@127.0.0.1:6"];
+    assert_eq!(options(&flags).unwrap().node, NodeId(1));
+    let entropy = Entropy { cluster_id: [1; 16], disk_id: [2; 16], salt: ringmain_wal::group::LogSalt(3) };
+    let now = ringmain_wire::ids::TimestampMs(0);
+    let first = BootOptions { node: NodeId(2), shards: 1, tail_bytes_max: 1 << 20, now, entropy };
+    assert!(boot(&mut DataDirectory::lock(root.path()).unwrap(), first, &mut |_| ()).is_ok());
+    assert_eq!(options(&flags).unwrap().node, NodeId(2));
+    assert_eq!(
+        options(&[&flags[..], &["--node-id", "1"]].concat()).unwrap().node,
+        NodeId(1),
+        "a start refuses that"
+    );
+}

@@ -5,6 +5,7 @@ use ringmain_wire::ids::NodeId;
 
 use super::checked;
 use crate::access::login::Demand;
+use crate::boot::disk::stored_node;
 use crate::cli::clock::now;
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
@@ -117,14 +118,18 @@ pub(super) fn password_warning(values: &Values) -> Result<Option<String>, Failur
     }))
 }
 
-/// The id of the node: unless it is set, that in its certificate. One that founds a cluster has to be told.
+/// The id of the node: unless it is set, that in its certificate, else that of its data directory. One that founds a cluster has to be told.
 ///
 /// # Errors
 /// When a setting is not what it should be.
 pub(super) fn node(values: &Values) -> Result<NodeId, Failure> {
-    let is_open = !values.is_set("node.id") && values.text("node.peers").is_none();
-    let certified = of(values)?.filter(|_| is_open).and_then(|settings| certified_node(&settings, now()));
-    certified.map_or_else(|| values.get("node.id", parse_node), Ok)
+    if values.is_set("node.id") {
+        return values.get("node.id", parse_node);
+    }
+    let stored = stored_node(&values.get("node.data_dir", parse_path)?);
+    let certified = of(values)?.filter(|_| values.text("node.peers").is_none());
+    let certified = certified.and_then(|settings| certified_node(&settings, now()));
+    certified.or(stored).map_or_else(|| values.get("node.id", parse_node), Ok)
 }
 
 /// Whether the files can be used on this host, at this time.

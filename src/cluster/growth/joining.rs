@@ -1,8 +1,6 @@
 //! Nodes come and go. One that wants to be a member asks any other before it starts to serve; one that is alone founds a cluster for that.
 //! One that has been decommissioned serves nothing any more.
 
-use core::net::IpAddr;
-
 use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
@@ -17,14 +15,14 @@ use crate::host::requests::Waiting;
 use crate::metadata::controller::{Command, Controller, Decision};
 use crate::metadata::layout::LayoutChange;
 use crate::metadata::layout::deciding::check_site;
-use crate::peer::{Applicant, Links, copy_of};
+use crate::peer::{Applicant, Links, copy_of, ip_of};
 
 /// What people are told.
 const DISMISSED: &str =
     "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
 
-/// How the message begins with which a node stops that has lost its disk, and was started as if it were alone.
-pub(crate) const DISK_LOST: &str = "the data directory was empty";
+/// Prefix of the message with which a shard stops when a cluster claims its node. The address of the claiming member follows.
+pub(crate) const DISK_LOST: &str = "claimed by the member at ";
 
 /// Somebody who waits until the controller has decided.
 #[derive(Debug)]
@@ -44,26 +42,30 @@ enum Verdict {
 type Refused = (Reason, String);
 
 impl ShardHost {
-    /// A node that is alone, and that a cluster takes for its member, takes records which that cluster never sees. With a new directory it
-    /// stops. An older one may be in use for good reasons, so strangers do not stop its node.
+    /// Acts on a cluster that claims this node while it runs alone, and so takes records which that cluster never sees. See
+    /// [`Claim`](crate::boot::Claim) for when that stops the node.
     pub(super) fn poll_claim(&mut self, effects: &mut Effects<Mail>) {
         let Some(address) = self.links.as_mut().and_then(Links::poll_claim) else { return };
         if self.growth.dormant.is_none() || core::mem::replace(&mut self.growth.is_claim_told, true) {
             return;
         }
         let node = self.identity.node;
-        let start = format!("start with --join {address} --node-id {node}");
         if self.growth.is_directory_new {
-            let message = format!(
-                "{DISK_LOST}, but this is node {node} of a cluster, which never sees records that were taken here since the start; remove \
-                 the new directory and {start}"
-            );
+            let message = format!("{DISK_LOST}{address}");
             effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
         } else {
             error!(
                 "a cluster takes this node for its node {node}, but it runs alone, and that cluster never sees its records; if it is that \
-                 node and has lost its disk, stop it, remove the data directory and {start}"
+                 node and has lost its disk, stop it, remove the data directory and start with --join {address} --node-id {node}"
             );
+        }
+    }
+
+    /// Reports the name of this node as its address, once other nodes reach it there.
+    pub(super) fn poll_name(&mut self) {
+        if let Some(name) = self.links.as_mut().and_then(Links::poll_confirmed_name) {
+            self.growth.site.host = name;
+            self.first_shards().into_iter().for_each(|peer| self.tell_site(peer));
         }
     }
 
@@ -72,13 +74,7 @@ impl ShardHost {
         while let Some(applicant) = self.links.as_mut().and_then(|links| links.poll_applicant()) {
             let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
             // Nodes on other hosts would look for it on their own.
-            let is_loopback = self
-                .growth
-                .site
-                .host
-                .trim_matches(['[', ']'])
-                .parse()
-                .is_ok_and(|host: IpAddr| host.is_loopback());
+            let is_loopback = ip_of(&self.growth.site.host).is_some_and(|host| host.is_loopback());
             if self.growth.site.host.is_empty() || is_loopback {
                 self.growth.site.host.clone_from(&applicant.reached_at);
             }

@@ -52,7 +52,7 @@ pub(crate) struct Growth {
     pub(crate) site: Site,
     /// Of a node that is alone: its part in the cluster that it founds when another one asks to join.
     pub(crate) dormant: Option<Box<Cluster>>,
-    /// This very start has made the data directory.
+    /// The data directory was unused at the start, so a cluster that claims this node stops it.
     pub(crate) is_directory_new: bool,
     /// People have been told that a cluster takes this node, which is alone, for its member.
     is_claim_told: bool,
@@ -105,6 +105,7 @@ impl ShardHost {
     /// What there is to do in a turn, behind what the cluster has applied.
     pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.poll_claim(effects);
+        self.poll_name();
         self.poll_applicants(now, effects);
         if self.cluster.as_ref().is_none_or(|cluster| !cluster.has_begun) {
             return;

@@ -10,6 +10,7 @@ mod groups;
 mod growth;
 mod hot;
 mod http_logins;
+mod identity;
 mod members;
 mod openapi;
 mod outages;

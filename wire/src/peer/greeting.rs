@@ -79,6 +79,8 @@ pub enum Reason {
     Dismissed = 8,
     /// It cannot be let in now, and may ask again.
     NotYet = 9,
+    /// The process runs on a copy of the data directory of a node that is running.
+    Duplicate = 10,
 }
 
 impl Reason {
@@ -93,6 +95,7 @@ impl Reason {
         Self::Unproven,
         Self::Dismissed,
         Self::NotYet,
+        Self::Duplicate,
     ];
 
     /// The wire form.

@@ -20,7 +20,7 @@
 //! - [`VERSION_MIN`] rises, and kinds that only lower versions need go, when no node is left that could send them: two
 //!   releases later at the earliest.
 //! - The three kinds of the greeting are for ever. What else two nodes have to know of each other before they work together is
-//!   a frame of its own behind them.
+//!   a frame of its own behind them, or, like [`Instance`], a payload that older releases ignore.
 //! - A kind that the receiver does not know is passed over.
 //! - What the metadata log says in a new way gets a version as well: only when every member speaks it is such a record written.
 
@@ -29,6 +29,7 @@ mod copies;
 mod founding;
 mod greeting;
 mod growth;
+mod identity;
 mod inquiry;
 mod progress;
 mod requests;
@@ -43,6 +44,7 @@ pub use self::copies::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition}
 pub use self::founding::Standing;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
+pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas, SyncReport};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
@@ -201,6 +203,10 @@ pub enum Kind {
     PaceTold = KINDS_FROM + 43,
     /// Whether the sender's partitions are in sync: [`SyncReport`].
     SyncReport = KINDS_FROM + 44,
+    /// In place of [`Hello`](Self::Hello), asks who listens at an address: [`Identify`].
+    Identify = KINDS_FROM + 45,
+    /// Its response: [`Identity`].
+    Identity = KINDS_FROM + 46,
 }
 
 impl Kind {
@@ -251,6 +257,8 @@ impl Kind {
         Self::HeatTold,
         Self::PaceTold,
         Self::SyncReport,
+        Self::Identify,
+        Self::Identity,
     ];
 
     /// The wire form.
@@ -265,7 +273,16 @@ impl Kind {
 
     /// Whether it belongs to the beginning of a connection, and to nothing else.
     pub const fn is_greeting(self) -> bool {
-        matches!(self, Self::Hello | Self::Welcome | Self::Refusal | Self::Apply | Self::Admitted)
+        matches!(
+            self,
+            Self::Hello
+                | Self::Welcome
+                | Self::Refusal
+                | Self::Apply
+                | Self::Admitted
+                | Self::Identify
+                | Self::Identity
+        )
     }
 
     /// Whether it answers what its receiver has asked.
@@ -293,6 +310,7 @@ impl Kind {
             Self::DecideQuota => QUOTAS_VERSION,
             Self::AskHeat | Self::HeatTold => HEAT_VERSION,
             Self::PaceTold => PACE_VERSION,
+            Self::Identify | Self::Identity => SAFEGUARDS_VERSION,
             Self::SyncReport => SAFEGUARDS_VERSION,
             Self::Apply
             | Self::Admitted

@@ -1,0 +1,269 @@
+//! Which process is which node: copied data directories, new addresses, and a first node that has lost its disk.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use ringmain::boot::Claim;
+use ringmain::boot::disk::DataDirectory;
+use ringmain::peer::PeerAddress;
+use ringmain::serve::{Beside, LoopbackPorts, ServeError, ServeOptions, Setup};
+use ringmain_client::blocking::Client;
+use ringmain_client::{ProduceRecord, ProducerConfig};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::cluster::NO_NODE;
+
+use super::cluster::{create, read, wait};
+use super::{client_of, directory};
+
+/// Hosts 0 to 2 have a cluster that has grown from the first by joining. Hosts 3 to 5 are for copies of their directories.
+struct Hosts {
+    running: Vec<Option<Beside>>,
+    directories: Vec<tempfile::TempDir>,
+    ports: LoopbackPorts,
+    /// Host `n` has the address `127.0.subnet.n+1`.
+    subnet: u8,
+}
+
+impl Hosts {
+    fn new() -> Self {
+        let (running, directories) = (0..6).map(|_| (None, directory())).unzip();
+        Self { running, directories, ports: LoopbackPorts::reserve(6).unwrap(), subnet: 0 }
+    }
+
+    /// A healthy cluster with the record "first" in the topic "orders".
+    fn with_cluster() -> Self {
+        let mut hosts = Self::new();
+        hosts.start(0, hosts.setup(0));
+        (1..3).for_each(|host| hosts.start(host, hosts.joining(host, 0)));
+        hosts.wait_until_healthy(0..3);
+        create(&hosts.client(0), "orders", 1, 3);
+        hosts.write(0, "first");
+        hosts.wait_until_healthy(0..3);
+        hosts
+    }
+
+    fn rpc(&self, host: usize) -> SocketAddr {
+        let port = self.ports.addresses().nth(host).unwrap().port();
+        SocketAddr::from((Ipv4Addr::new(127, 0, self.subnet, host as u8 + 1), port))
+    }
+
+    fn options(&self, host: usize) -> ServeOptions {
+        let small = ServeOptions::small(self.directories[host].path().to_owned(), 1 + host as u16 % 2);
+        ServeOptions { node: NodeId(host as u32 % 3 + 1), ..small }
+    }
+
+    /// With neither `--join` nor `--peers`.
+    fn setup(&self, host: usize) -> Setup {
+        Setup::new(self.options(host)).with_peers(self.rpc(host), Vec::new())
+    }
+
+    fn joining(&self, host: usize, seed: usize) -> Setup {
+        self.setup(host).with_join(vec![(self.rpc(seed).ip().to_string(), self.rpc(seed).port())])
+    }
+
+    fn start(&mut self, host: usize, setup: Setup) {
+        self.running[host] = Some(setup.start().unwrap());
+    }
+
+    fn stop(&mut self, host: usize) {
+        self.running[host].take().unwrap().stop().unwrap();
+    }
+
+    /// Stops the cluster, and copies its directories to the spare hosts.
+    fn back_up(&mut self) {
+        (0..3).for_each(|host| self.stop(host));
+        (0..3).for_each(|host| copy(self.directories[host].path(), self.directories[host + 3].path()));
+    }
+
+    fn client(&self, host: usize) -> Client {
+        client_of(self.running[host].as_ref().unwrap())
+    }
+
+    fn write(&self, host: usize, value: &str) {
+        let producer = self.client(host).producer(ProducerConfig::default());
+        producer.send("orders", &ProduceRecord::new(value)).unwrap().wait().unwrap();
+    }
+
+    fn values(&self, host: usize, count: usize) -> Vec<String> {
+        read(&self.client(host), "orders", 0, count).into_iter().map(|(_, value)| value).collect()
+    }
+
+    /// Waits until these hosts report no problem, all three nodes vote, and every replica is in sync.
+    fn wait_until_healthy(&self, hosts: core::ops::Range<usize>) {
+        for client in hosts.map(|host| self.client(host)) {
+            wait(
+                || client.describe_cluster().unwrap(),
+                |it| it.problems.is_empty() && it.controller != NO_NODE,
+            );
+            let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
+            wait(voters, |voters| *voters == 3);
+            let names =
+                ["partitions_under_replicated", "partitions_without_leader", "partitions_catching_up"];
+            let lacking = || {
+                let counters = client.stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
+                counters.filter(|it| it.value > 0 && names.contains(&it.name.as_str())).collect::<Vec<_>>()
+            };
+            wait(lacking, Vec::is_empty);
+        }
+    }
+
+    /// Waits until `count` problems of a host contain `text`.
+    fn wait_for_problems(&self, host: usize, text: &str, count: usize) {
+        let client = self.client(host);
+        let is_reported =
+            |problems: &Vec<String>| problems.iter().filter(|it| it.contains(text)).count() >= count;
+        wait(|| client.describe_cluster().unwrap().problems, is_reported);
+    }
+
+    /// Starts the first host alone, and returns the error with which it ends.
+    fn run_until_refused(&self) -> ServeError {
+        let ended = self.setup(0).start().and_then(|alone| {
+            wait(|| alone.has_ended(), |has_ended| *has_ended);
+            alone.stop()
+        });
+        ended.unwrap_err()
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() {
+            copy(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_copy_of_a_running_node_is_refused_and_stays_out_while_the_original_restarts() {
+    let mut hosts = Hosts::with_cluster();
+    hosts.back_up();
+    (0..3).for_each(|host| hosts.start(host, hosts.setup(host)));
+    hosts.write(0, "second");
+    hosts.wait_until_healthy(0..3);
+    // The copy's first start has the generation of the original, and its second one a higher one.
+    for _ in 0..2 {
+        hosts.running[4] = None;
+        hosts.start(4, hosts.setup(4));
+        hosts.wait_for_problems(4, "a second instance was started on a copy of its data directory", 2);
+        assert_eq!(hosts.client(0).describe_cluster().unwrap().problems, [""; 0]);
+    }
+    for host in [1, 0] {
+        hosts.stop(host);
+        hosts.write(2, "during a restart");
+        hosts.start(host, hosts.setup(host));
+        hosts.wait_until_healthy(0..3);
+    }
+    assert_eq!(hosts.values(1, 4), ["first", "second", "during a restart", "during a restart"]);
+}
+
+#[test]
+fn a_backup_runs_beside_its_cluster_even_if_a_node_of_that_is_down() {
+    let mut hosts = Hosts::with_cluster();
+    hosts.back_up();
+    (0..3).for_each(|host| hosts.start(host, hosts.setup(host)));
+    hosts.write(0, "original");
+    hosts.wait_until_healthy(0..3);
+    hosts.stop(0);
+
+    let peer = |host: usize| {
+        let (node, rpc) = (hosts.options(host).node, hosts.rpc(host));
+        PeerAddress { node, host: rpc.ip().to_string(), port: rpc.port() }
+    };
+    let peers: Vec<_> = (3..6).map(peer).collect();
+    for host in 3..6 {
+        hosts.start(host, Setup::new(hosts.options(host)).with_peers(hosts.rpc(host), peers.clone()));
+    }
+    hosts.write(3, "drill");
+    hosts.wait_until_healthy(3..6);
+
+    hosts.start(0, hosts.setup(0));
+    hosts.wait_until_healthy(0..3);
+    assert_eq!([0, 3].map(|host| hosts.values(host, 2)), [["first", "original"], ["first", "drill"]]);
+}
+
+#[test]
+fn nodes_find_each_other_through_one_seed_after_all_addresses_have_changed() {
+    let mut hosts = Hosts::with_cluster();
+    (0..3).for_each(|host| hosts.stop(host));
+    hosts.subnet = 1;
+    (1..3).for_each(|host| hosts.start(host, hosts.joining(host, 0)));
+    // The seed is remembered, although it was not reached.
+    (1..3).for_each(|host| hosts.stop(host));
+    (0..3).rev().for_each(|host| hosts.start(host, hosts.setup(host)));
+    hosts.wait_until_healthy(0..3);
+    hosts.write(2, "second");
+    assert_eq!(hosts.values(1, 2), ["first", "second"]);
+}
+
+#[test]
+fn a_node_is_known_by_its_name_once_another_has_reached_it_there() {
+    let mut hosts = Hosts::new();
+    hosts.start(0, hosts.setup(0).with_rpc_name(Some("localhost".to_owned())));
+    hosts.start(1, hosts.joining(1, 0));
+    hosts.start(2, hosts.joining(2, 0));
+    let named = format!("localhost:{}", hosts.rpc(0).port());
+    // After a restart a node begins with the addresses in the metadata.
+    let dialled_after_restart = || {
+        hosts.stop(2);
+        hosts.start(2, hosts.setup(2));
+        hosts.wait_until_healthy(2..3);
+        hosts.client(2).describe_cluster().unwrap().nodes.remove(0).address
+    };
+    wait(dialled_after_restart, |address| *address == named);
+}
+
+#[test]
+fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joins() {
+    let mut hosts = Hosts::with_cluster();
+    (0..3).for_each(|host| hosts.stop(host));
+    hosts.directories[0] = directory();
+    // No member is there to claim its first start.
+    hosts.start(0, hosts.setup(0));
+    hosts.stop(0);
+    (1..3).for_each(|host| hosts.start(host, hosts.setup(host)));
+    let error = hosts.run_until_refused();
+    let text = error.to_string();
+    assert_eq!(error.exit_code(), 1);
+    assert!(text.starts_with("the data directory was empty, but this is node 1 of a cluster"), "{text}");
+    let remedy =
+        |host| format!("remove the new directory and start with --join {} --node-id 1", hosts.rpc(host));
+    let seed = (1..3).find(|&host| text.ends_with(&remedy(host))).expect(&text);
+
+    // The refusal needs neither a member nor a port for them.
+    for setup in [hosts.setup(0), Setup::new(hosts.options(0))] {
+        assert_eq!(setup.start().map(drop).unwrap_err().to_string(), text);
+    }
+
+    let path = hosts.directories[0].path().display().to_string();
+    assert!(text.contains(&format!("`ringmain cluster detach --data-dir {path}`")), "{text}");
+    assert_eq!(Claim::lift(&mut DataDirectory::lock(Path::new(&path)).unwrap()), Ok(true));
+    hosts.start(0, hosts.setup(0));
+    hosts.wait_for_problems(0, "node 1 runs alone", 1);
+    create(&hosts.client(0), "apart", 1, 1);
+    hosts.stop(0);
+
+    // A refused directory without topics can join as it is.
+    hosts.directories[0] = directory();
+    hosts.run_until_refused();
+    hosts.start(0, hosts.joining(0, seed));
+    hosts.wait_until_healthy(0..3);
+    assert_eq!(hosts.values(0, 1), ["first"]);
+}
+
+#[test]
+fn a_cluster_does_not_stop_a_single_node_that_has_been_in_use() {
+    let mut hosts = Hosts::with_cluster();
+    hosts.stop(0);
+    hosts.directories[0] = directory();
+    hosts.start(0, Setup::new(hosts.options(0)));
+    create(&hosts.client(0), "apart", 1, 1);
+    hosts.stop(0);
+    hosts.start(0, hosts.setup(0));
+    hosts.wait_for_problems(0, "node 1 runs alone", 1);
+    create(&hosts.client(0), "still-apart", 1, 1);
+}
