@@ -382,6 +382,7 @@ impl Store {
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.preparation.handle_time(now, effects);
         self.commit.let_exceed(self.settling.may_exceed_log());
+        self.commit.set_extra_bytes(self.settling.stranded.log_bytes);
         if !self.awaits_spare()
             && let Some(file) = self.commit.poll_prepare()
         {

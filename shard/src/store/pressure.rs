@@ -72,11 +72,17 @@ impl Store {
         let lacks_log = self.lacks_log(is_metadata, gathered);
         // Only the disk is behind: a window makes no room, and would copy what need not be.
         let has_memory = bytes <= self.config.gathered_bytes_max
-            && self.tail_bytes + gathered <= self.config.tail_bytes_max;
-        if self.sharing.is_bulk() && has_memory && !lacks_log {
+            && self.limited_tail_bytes() + gathered <= self.config.tail_bytes_max;
+        let is_costly = self.sharing.is_bulk() || self.settling.stranded.raises_limits();
+        if is_costly && has_memory && !lacks_log || self.settling.may_relog_stranded() {
             return;
         }
         self.settling.note_refusal(lacks_log);
+    }
+
+    /// Memory held by batches that counts against the limit, in bytes.
+    pub(super) fn limited_tail_bytes(&self) -> usize {
+        self.tail_bytes.saturating_sub(self.settling.stranded.memory_bytes)
     }
 
     /// Why no batch of `bytes` can be taken now. Memory never refuses a change of metadata: deleting topics gives it back. Nor does a log
@@ -87,7 +93,7 @@ impl Store {
         if self.lacks_next_file() && !(is_metadata && self.has_ready_room(gathered)) {
             return Some(Reason::DiskFull);
         }
-        let held = self.tail_bytes + gathered;
+        let held = self.limited_tail_bytes() + gathered;
         let memory_is_full = gathered > self.config.gathered_bytes_max || held > self.config.tail_bytes_max;
         // What settling would give back waits for room on the disk then.
         let code = if self.settling.is_disk_full() { Reason::DiskFull } else { Reason::OverBudget };
@@ -110,7 +116,7 @@ impl Store {
         let memory_is_full = if bytes > self.config.gathered_bytes_max {
             self.is_memory_scarce()
         } else {
-            gathered > self.config.gathered_bytes_max || self.tail_bytes + gathered > held_max
+            gathered > self.config.gathered_bytes_max || self.limited_tail_bytes() + gathered > held_max
         };
         let is_over = self.lacks_next_file() || memory_is_full || self.lacks_log(true, gathered);
         is_over.then_some(code)

@@ -24,6 +24,8 @@ pub(super) struct LogFiles {
     first_file_bytes: u64,
     file_bytes: u64,
     log_bytes_max: u64,
+    /// Added to that limit for the time being.
+    extra_bytes: u64,
     /// A group that waits gets a file beyond that.
     may_exceed: bool,
     /// The file in use is the last; those before it take no further group.
@@ -44,12 +46,20 @@ struct UsedFile {
     first: Option<Sequence>,
 }
 
+impl super::GroupCommit {
+    /// Lets the log's files take `bytes` more than the configured limit, until this is called again.
+    pub fn set_extra_bytes(&mut self, bytes: u64) {
+        self.files.extra_bytes = bytes;
+    }
+}
+
 impl LogFiles {
     pub(super) fn new(first_file_bytes: u64, file_bytes: u64, log_bytes_max: u64) -> Self {
         Self {
             first_file_bytes,
             file_bytes,
             log_bytes_max,
+            extra_bytes: 0,
             may_exceed: false,
             used: VecDeque::new(),
             position: 0,
@@ -57,6 +67,10 @@ impl LogFiles {
             number_next: 0,
             preparing: None,
         }
+    }
+
+    fn limit_bytes(&self) -> u64 {
+        self.log_bytes_max.saturating_add(self.extra_bytes)
     }
 
     /// Bytes of all files that exist or are being made.
@@ -68,7 +82,7 @@ impl LogFiles {
     /// Bytes that groups can still take before a file must be forgotten.
     pub(super) fn spare_bytes(&self) -> u64 {
         let coming: u64 = [self.ahead, self.preparing].iter().flatten().map(|file| file.bytes).sum();
-        let allowed = self.log_bytes_max.saturating_sub(self.live_bytes());
+        let allowed = self.limit_bytes().saturating_sub(self.live_bytes());
         self.room() + coming + allowed / self.file_bytes * self.file_bytes
     }
 
@@ -123,7 +137,7 @@ impl LogFiles {
         let number = self.number_next;
         let bytes = if number == 0 { self.first_file_bytes } else { self.file_bytes };
         let exceeds = self.may_exceed && waiting_bytes > 0 && !self.has_room(waiting_bytes);
-        if number > 0 && !exceeds && self.live_bytes() + bytes > self.log_bytes_max {
+        if number > 0 && !exceeds && self.live_bytes() + bytes > self.limit_bytes() {
             return None;
         }
         self.number_next += 1;

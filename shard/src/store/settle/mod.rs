@@ -13,6 +13,7 @@ pub mod job;
 mod obstacles;
 mod pace;
 mod salvage;
+mod stranded;
 mod windows;
 
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ use self::bucket::Bucket;
 use self::cache::{Growth, Leaving, Marks};
 pub use self::config::SettleConfig;
 use self::job::{SettleJob, Settled};
+use self::stranded::Stranded;
 use self::windows::Window;
 use super::aging::Aged;
 use super::pending::PendingKind;
@@ -85,6 +87,8 @@ pub(super) struct Settling {
     marked_with: Option<Sequence>,
     /// A window has put batches into the log again that no majority has, and the log may still be longer for that, or too full for the next.
     carries_uncommitted: bool,
+    /// As measured when the first window began, or when the last one ended.
+    pub(super) stranded: Stranded,
     /// The oldest log file that was not promised to be removed.
     floor_file: u32,
     /// The group that says so, until it is durable.
@@ -126,6 +130,7 @@ impl Settling {
             inherits: true,
             marked_with: None,
             carries_uncommitted: false,
+            stranded: Stranded::default(),
             floor_file: 0,
             floor_logged: None,
         }

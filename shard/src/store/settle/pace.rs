@@ -37,6 +37,12 @@ impl Settling {
     pub(in crate::store) fn may_exceed_log(&self) -> bool {
         self.carries_uncommitted
     }
+
+    /// Whether stranded batches may be in log and memory twice at the moment. A lack of capacity then passes by itself, and another
+    /// window would only write them once more.
+    pub(in crate::store) fn may_relog_stranded(&self) -> bool {
+        self.stranded.raises_limits() && (self.window.is_some() || self.floor_logged.is_some())
+    }
 }
 
 impl Store {
@@ -68,6 +74,6 @@ impl Store {
 
     /// Whether records take more memory than what leaves room for those to come.
     pub(in crate::store) fn is_memory_scarce(&self) -> bool {
-        self.tail_bytes + self.commit.gathered_bytes() > self.config.settle.press_bytes
+        self.limited_tail_bytes() + self.commit.gathered_bytes() > self.config.settle.press_bytes
     }
 }

@@ -10,6 +10,7 @@ use crate::store::Store;
 use crate::store::removal::Void;
 
 use super::Settling;
+use super::stranded::Stranded;
 
 /// The states of all partitions together take one such part of the log at most.
 const STATES_OF_LOG: u64 = 8;
@@ -45,6 +46,14 @@ impl Store {
         let is_within = self.commit.live_bytes() <= self.config.commit.log_bytes_max
             && !self.lacks_log(true, self.commit.gathered_bytes());
         self.settling.carries_uncommitted &= self.settling.floor_logged.is_some() || !is_within;
+        if self.settling.inherits {
+            self.settling.stranded = Stranded::among(self.partitions(), &self.config);
+        }
+        let has_stranded = self.settling.stranded.raises_limits();
+        // The log may be above its regular limit when that applies again.
+        self.settling.carries_uncommitted |= has_stranded;
+        // Stranded batches are written again only when log files have to be released.
+        let releases_files = !has_stranded || is_thorough || self.settling.inherits;
         self.settling.was_thorough = is_thorough;
         self.bound_states();
         self.plan_files(last);
@@ -64,7 +73,7 @@ impl Store {
                 let has_unsettled = partition.unsettled().next().is_some();
                 let rests_far_back = partition.needed_place().is_some_and(|place| place < renewed_before);
                 let is_untold = partition.is_unproven() && partition.state_place() < Some(renewed_before);
-                has_unsettled || rests_far_back || is_untold
+                has_unsettled || rests_far_back && releases_files || is_untold
             })
             .map(|partition| partition.id())
             .collect();
@@ -123,6 +132,9 @@ impl Store {
         }
         // What there was no room for has been written since, or is gone.
         self.settling.disk_full = false;
+        if self.settling.stranded.raises_limits() {
+            self.settling.stranded = Stranded::among(self.partitions(), &self.config);
+        }
         self.settling.former_upto = window.upto;
         self.settling.marks.note(window.upto);
         self.bound_cache();

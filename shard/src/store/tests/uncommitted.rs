@@ -162,13 +162,12 @@ fn a_start_that_finds_more_than_its_log_holds_exceeds_it_until_that_is_committed
 }
 
 #[test]
-fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_has_room_once_that_copy_is_gone() {
+fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_shrinks_once_that_copy_is_gone() {
     let mut node = start_with_uncommitted(400);
     node.store.create_replica(PartitionId::METADATA);
     node.store.begin_epoch(PartitionId::METADATA, LeaderEpoch(1), Voters::default(), false).unwrap();
     node.pass(1);
     node.rest(5);
-    assert!(!node.store.has_room_for_copy(WAITS, 100));
     let (_, mut change) = batch_of(100);
     stamp(&mut change, Offset(0), LeaderEpoch(1));
     let header = BatchHeader::parse(&change).unwrap();
@@ -177,6 +176,33 @@ fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_has_room_once_th
     assert_eq!(node.store.durable_upto(), node.store.logged_upto());
     node.store.remove_copy(WAITS, &mut Effects::<()>::new());
     go_on(&mut node);
+    assert!(node.store.log_bytes() <= node.store.log_bytes_max(), "{}", node.store.log_bytes());
+}
+
+#[test]
+fn other_partitions_go_on_however_many_uncommitted_batches_a_start_finds() {
+    // From a part of one log file to several times what log and memory hold.
+    for batches in [5, 20, 100, 170, 250, 400, 1_000] {
+        let mut node = start_with_uncommitted(batches);
+        go_on(&mut node);
+        go_on(&mut node);
+        let StoreCounters { carried, group_bytes, .. } = node.store.counters();
+        let rewritten_bytes = 1_000 * carried.saturating_sub(batches as u64);
+        assert!(
+            rewritten_bytes <= group_bytes / 2,
+            "{batches} batches: {rewritten_bytes} of {group_bytes} bytes"
+        );
+        let bound = node.store.log_bytes_max() + 4 * 1_100 * batches as u64 + (64 << 10);
+        assert!(node.store.log_bytes() <= bound, "{batches} batches: {}", node.store.log_bytes());
+        assert_eq!(node.store.partition(WAITS).unwrap().tail().batches().count() as i64, batches);
+        node.store.commit(WAITS, Offset(batches));
+        go_on(&mut node);
+        assert!(
+            node.store.partition(WAITS).unwrap().unsettled().count() < 3,
+            "all but a small tail is flushed"
+        );
+        assert!(node.store.log_bytes() <= node.store.log_bytes_max(), "{batches} batches");
+    }
 }
 
 #[test]
