@@ -9,6 +9,7 @@ pub mod scram;
 pub mod users;
 
 pub(crate) mod failure_log;
+pub(crate) mod internal_topics;
 pub(crate) mod seats;
 pub(crate) mod session;
 pub(crate) mod throttle;

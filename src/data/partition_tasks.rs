@@ -13,12 +13,14 @@ use ringmain_wire::ids::{
 
 use super::PartError;
 use crate::host::ShardHost;
+use crate::host::audit::{Description, Outcome, PendingChange};
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
+use crate::metadata::catalog::Catalog;
 
 /// Something to be done with one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +81,7 @@ pub(crate) type TaskResult = Result<TaskDone, Reason>;
 #[derive(Debug)]
 pub(crate) struct TaskGather {
     reply: Reply,
+    change: PendingChange,
     /// In the order of the request.
     parts: Vec<TaskResult>,
     missing: usize,
@@ -95,6 +98,19 @@ pub(crate) struct LocalTasks {
     missing: usize,
 }
 
+/// What the tasks of one request change, for the audit log. They are all of one kind.
+fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option<Description> {
+    let item = |&(partition, task): &(PartitionId, PartitionTask)| match task {
+        PartitionTask::DeleteBefore(Some(offset)) => {
+            Some(format!("{} before offset {offset}", catalog.name_of(partition)))
+        }
+        PartitionTask::DeleteBefore(None) => Some(format!("all of {}", catalog.name_of(partition))),
+        PartitionTask::TellProducers => None,
+    };
+    let items: Vec<String> = tasks.iter().map(item).collect::<Option<_>>()?;
+    Some(Description::list("records deleted".to_owned(), items))
+}
+
 impl ShardHost {
     /// Has tasks done, one at least and at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever their partitions are.
     pub(crate) fn do_tasks(
@@ -107,7 +123,7 @@ impl ShardHost {
         let here = self.identity.shard;
         let missing = tasks.len();
         let mut shares: BTreeMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = BTreeMap::new();
-        for (place, (partition, task)) in (0_u32..).zip(tasks) {
+        for (place, &(partition, task)) in (0_u32..).zip(&tasks) {
             shares.entry(self.owner(partition)).or_default().push((place, partition, task));
         }
         let mut others = shares.keys().filter(|&&shard| shard != here);
@@ -116,8 +132,11 @@ impl ShardHost {
             return Flow::Wait;
         }
         let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let reply = Reply { key: connection.reserve_answer(), form };
+        let change = PendingChange::begin(self, from, || describe(&self.catalog, &tasks));
         let number = self.requests.insert(Waiting::Tasks(TaskGather {
-            reply: Reply { key: connection.reserve_answer(), form },
+            reply,
+            change,
             parts: vec![Err(Reason::TimedOut); missing],
             missing,
         }));
@@ -229,8 +248,11 @@ impl ShardHost {
             gather.parts[place as usize] = result;
         }
         if gather.missing == 0
-            && let Some(Waiting::Tasks(TaskGather { reply, parts, .. })) = self.requests.remove(number)
+            && let Some(Waiting::Tasks(TaskGather { reply, change, parts, .. })) =
+                self.requests.remove(number)
         {
+            self.audit
+                .finish_each(change, parts.iter().map(|part| Outcome::of(part.as_ref().err().copied())));
             self.answer_tasks(reply, parts);
         }
     }

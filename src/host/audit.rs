@@ -1,4 +1,8 @@
-//! The audit log: what clients were refused, and what they have changed. Repeats are counted, not repeated.
+//! The audit log: what clients were refused (this file), and what they have changed (`changes`). Repeats are counted, not repeated.
+
+mod changes;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use core::cell::{Cell, RefCell};
 use core::net::IpAddr;
@@ -7,7 +11,7 @@ use std::collections::BTreeMap;
 
 use ringmain_shard::time::Mono;
 
-use super::requester::Requester;
+pub(crate) use self::changes::{Description, Impact, Outcome, PendingChange, quoted, tell_changed};
 use crate::access::permissions::{ANONYMOUS, Wish};
 
 /// Between two lines about the same refusal.
@@ -40,6 +44,7 @@ pub(crate) struct Audit {
     refused: Cell<u64>,
     /// When each was told, and how often it has happened since.
     told: BTreeMap<Refused, (Mono, u64)>,
+    throttle: changes::Throttle,
 }
 
 impl Audit {
@@ -57,8 +62,14 @@ impl Audit {
         self.refused.get()
     }
 
+    /// When a throttled line is due.
+    pub(crate) const fn deadline(&self) -> Option<Mono> {
+        self.throttle.deadline()
+    }
+
     /// Writes down what is new.
     pub(crate) fn tell(&mut self, now: Mono) {
+        self.throttle.poll(now);
         for refused in self.noted.take() {
             if let Some(repeats) = self.count(now, &refused) {
                 write(&refused, repeats);
@@ -103,13 +114,6 @@ fn write(refused: &Refused, repeats: u64) {
     } else {
         tracing::warn!(target: "ringmain::audit", user, %client, api, %operation, %kind, name, by, repeats, "refused");
     }
-}
-
-/// A client has changed something.
-pub(crate) fn tell_changed(from: &Requester, words: &str) {
-    let user = from.user.as_deref().unwrap_or(ANONYMOUS);
-    let client = address_of(from.address());
-    tracing::info!(target: "ringmain::audit", user, %client, "changed: {words}");
 }
 
 fn address_of(address: Option<IpAddr>) -> String {

@@ -550,6 +550,7 @@ impl Host for ShardHost {
             self.leaving.deadline(),
             self.lookings.deadline(),
             self.login_desk.deadline(),
+            self.audit.deadline(),
             self.throttling.deadline(self.catalog.quotas()),
             self.controller.as_ref().and_then(Controller::deadline),
             self.turns.deadline(),

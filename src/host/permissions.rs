@@ -1,5 +1,7 @@
 //! What the clients of a shard may do. Every protocol asks here before anybody else hears of a request.
 
+pub(crate) mod internal_topics;
+
 use core::fmt::Display;
 
 use ringmain_shard::event::ConnectionId;
@@ -8,6 +10,7 @@ use ringmain_wire::native::errors::NOT_PERMITTED;
 use super::ShardHost;
 use super::audit::Refused;
 use super::requester::Requester;
+use crate::access::internal_topics::GrantedBy;
 use crate::access::login::Demand;
 use crate::access::permissions::{ANY, Acl, Caller, Force, Kind, Operation, Resource, Wish};
 use crate::access::vouching::KEYS_TOPIC;
@@ -85,20 +88,12 @@ impl<'a> Judge<'a> {
         resource: Resource<'_>,
     ) -> (bool, Option<&'a Acl>) {
         if self.is_above(caller) {
-            (true, None)
-        } else if Self::is_kept(operation, resource) {
-            // Who may write to every topic could say there that requests of others were carried out.
-            (false, None)
-        } else {
-            self.catalog.permissions().judge(caller, operation, resource)
+            return (true, None);
         }
-    }
-
-    /// Whether it is for this node and nobody else.
-    fn is_kept(operation: Operation, resource: Resource<'_>) -> bool {
-        let only_looks =
-            matches!(operation, Operation::Describe | Operation::Read | Operation::DescribeConfigs);
-        resource == Resource::topic(KEYS_TOPIC) && !only_looks
+        match self.catalog.permissions().judge(caller, operation, resource) {
+            (true, Some(acl)) if !GrantedBy::of(operation, resource).accepts(acl, resource) => (false, None),
+            decided => decided,
+        }
     }
 
     fn is_above(self, caller: Caller<'_>) -> bool {

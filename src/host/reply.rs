@@ -150,7 +150,9 @@ impl ShardHost {
     pub(crate) fn answer_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
         match reply.form {
             Form::Native(form) => {
-                let bytes = self.native_decision(form, decisions);
+                // Its client may have gone.
+                let Some(from) = self.requester(reply.key.connection) else { return };
+                let bytes = self.native_decision(from, form, decisions);
                 self.answer_own(reply.key, bytes);
             }
             Form::Kafka(form) => self.answer_kafka_decisions(reply.key, form, decisions),

@@ -21,6 +21,7 @@ use crate::groups::Allowance;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::permissions::internal_topics::shows_setting;
 use crate::host::requester::Requester;
 use crate::metadata::controller::replicas_by_default;
 use crate::metadata::group_settings::GROUP_SETTINGS;
@@ -141,7 +142,11 @@ impl ShardHost {
         let name = resource.name.as_str();
         match resource.kind {
             TOPIC => match self.topic_named(name) {
-                Some(topic) => Ok(settings_told::of_topic(&topic.configs)),
+                Some(topic) => {
+                    let mut settings = settings_told::of_topic(&topic.configs);
+                    settings.retain(|setting| shows_setting(self.judge(), from, name, &setting.key));
+                    Ok(settings)
+                }
                 None => match self.refuse_to_judge() {
                     Some(refusal) => Err((KafkaError::LeaderNotAvailable, refusal.message)),
                     None => Err((KafkaError::UnknownTopicOrPartition, String::new())),

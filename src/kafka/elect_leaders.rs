@@ -17,6 +17,7 @@ use super::form::{Form, Kept};
 use super::{Asked, Closing};
 use crate::access::permissions::Kind;
 use crate::host::ShardHost;
+use crate::host::audit::{Description, Outcome, PendingChange};
 use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -32,6 +33,7 @@ pub(crate) struct Electing {
     key: AnswerKey,
     form: Form,
     outcomes: Outcomes,
+    change: PendingChange,
     until: Mono,
 }
 
@@ -101,10 +103,15 @@ impl ShardHost {
         };
         let (key, form) = (connection.reserve_answer(), asked.form(Kept::Nothing));
         let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+        let change = PendingChange::begin(self, asked.from, || {
+            let names = partitions.iter().map(|&id| self.catalog.name_of(id));
+            Some(Description::list("preferred leaders elected".to_owned(), names))
+        });
         self.growth.electing.push(Electing {
             key,
             form,
             outcomes,
+            change,
             until: asked.now.mono + timeout.min(ELECTED_WITHIN),
         });
         self.ask_to_give_way(&partitions);
@@ -118,6 +125,10 @@ impl ShardHost {
             if is_waiting && now < electing.until && self.life.is_serving() {
                 self.growth.electing.push(electing);
             } else {
+                // A leader that has not handed over yet may still do so.
+                let outcome = |id| if self.is_led_by_first(id) { Outcome::Done } else { Outcome::Unknown };
+                let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
+                self.audit.finish_each(electing.change, elected);
                 let bytes = electing.form.encode(&self.elected(electing.outcomes));
                 self.answer_own(electing.key, bytes);
             }

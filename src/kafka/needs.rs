@@ -11,6 +11,7 @@ use ringmain_wire::kafka::list_partition_reassignments::ListPartitionReassignmen
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
 use super::{Asked, Closing};
+use crate::access::internal_topics::GrantedBy;
 use crate::access::permissions::{Kind, Operation, Resource};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -41,6 +42,20 @@ pub(super) enum Needs {
 }
 
 impl Needs {
+    /// Whether it is a permission to create, alter or delete something.
+    pub(super) const fn is_to_change(self) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Cluster(operation, _)
+            | Self::Topics(operation)
+            | Self::TopicsOrCluster(operation, _)
+            | Self::Groups(operation)
+            | Self::GroupsAndTopics(operation, _)
+            | Self::Transaction(operation)
+            | Self::Each(operation) => operation.is_administrative(),
+        }
+    }
+
     /// What it needs of things of a kind; nothing is said of kinds that it has nothing to do with.
     const fn of(self, kind: Kind) -> Option<Operation> {
         match (self, kind) {
@@ -73,7 +88,8 @@ impl ShardHost {
         if judge.is_open() {
             return true;
         }
-        if let Needs::TopicsOrCluster(_, operation) = needs
+        if let Needs::TopicsOrCluster(of_topic, operation) = needs
+            && GrantedBy::of(of_topic, resource) == GrantedBy::AnyAcl
             && judge.allows(from, operation, Resource::CLUSTER)
         {
             return true;

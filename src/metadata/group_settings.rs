@@ -76,6 +76,11 @@ pub(super) fn find_stored<'a>(topic: &str, key: &'a str) -> Option<(&'static Gro
     Some((GROUP_SETTINGS.iter().find(|setting| setting.key == key)?, group))
 }
 
+/// The group whose setting is stored under this key of a topic, if any.
+pub(crate) fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
+    find_stored(topic, key).map(|(_, group)| group)
+}
+
 impl AlterTopic {
     /// Whether it is about settings of groups alone: the topic's own are nobody's to change.
     pub(super) fn is_of_groups(&self) -> bool {

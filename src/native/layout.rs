@@ -10,6 +10,7 @@ use ringmain_wire::native::layout::{
 
 use super::Form;
 use crate::host::ShardHost;
+use crate::host::audit::tell_changed;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
@@ -89,9 +90,13 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let Some(RecoverRequest { cluster_id }) = self.decode(from, frame) else { return Flow::Next };
-        if let Some(Err(words)) = cluster_id.map(|cluster_id| self.accept_loss(cluster_id)) {
-            self.answer_at_once(from.connection, Form::of(frame).refuse(&invalid(words)));
-            return Flow::Next;
+        match cluster_id.map(|cluster_id| self.accept_loss(cluster_id)) {
+            Some(Err(words)) => {
+                self.answer_at_once(from.connection, Form::of(frame).refuse(&invalid(words)));
+                return Flow::Next;
+            }
+            Some(Ok(())) => tell_changed(from, "loss of replaced disks accepted"),
+            None => {}
         }
         let all: Vec<ShardId> = (0..self.identity.shards).map(ShardId).collect();
         self.stats(from, Form::of(frame).into(), Question::Loss, &all, effects)

@@ -17,6 +17,7 @@ mod permissions;
 mod produce;
 mod producer;
 mod quotas;
+mod registry;
 mod stats;
 mod topics;
 mod transactions;
@@ -142,7 +143,7 @@ impl ShardHost {
         }
         let takes_batches =
             matches!(api, Some(Api::Produce | Api::ProduceToLeader | Api::ProduceInTransaction));
-        if !takes_batches && !frame.payload.is_empty() {
+        if !takes_batches && api != Some(Api::AbortTransaction) && !frame.payload.is_empty() {
             let problem = "only a produce request carries batches";
             self.refuse(from, header.api, header.correlation, ErrorCode::MalformedRequest, problem);
             return Flow::Next;

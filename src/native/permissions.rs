@@ -12,6 +12,7 @@ use ringmain_wire::native::groups::CommittedOffsetsResponse;
 use ringmain_wire::native::permissions::AlterAclsRequest;
 
 use super::Form;
+use super::registry::{self, Need};
 use crate::access::permissions::{AlterAcls, Operation, Resource};
 use crate::data::PartError;
 use crate::groups::Request;
@@ -22,68 +23,10 @@ use crate::host::permissions::words;
 use crate::host::requester::Requester;
 use crate::metadata::controller::Command;
 
-/// What a client has to be permitted.
-enum Need {
-    /// Everybody may ask.
-    Nothing,
-    /// Something with the cluster.
-    Cluster(Operation),
-    /// Something with what the request names: whoever deals with it asks.
-    Named,
-}
-
-const fn need_of(api: Api) -> Need {
-    match api {
-        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword => Need::Nothing,
-        Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::ListUsers | Api::ListAcls => {
-            Need::Cluster(Operation::Describe)
-        }
-        Api::Layout => Need::Cluster(Operation::Describe),
-        Api::AlterUser | Api::AlterAcls | Api::Reassign | Api::Decommission | Api::Recover => {
-            Need::Cluster(Operation::Alter)
-        }
-        Api::ListQuotas => Need::Cluster(Operation::DescribeConfigs),
-        Api::AlterQuota => Need::Cluster(Operation::AlterConfigs),
-        Api::Metadata
-        | Api::Leaders
-        | Api::ListTopics
-        | Api::DescribeTopic
-        | Api::DescribeReplicas
-        | Api::CreateTopic
-        | Api::CreateTopicWithReplicas
-        | Api::AlterTopic
-        | Api::AddPartitions
-        | Api::DeleteTopic
-        | Api::InitProducer
-        | Api::Produce
-        | Api::ProduceToLeader
-        | Api::Fetch
-        | Api::ListOffsets
-        | Api::JoinGroup
-        | Api::SyncGroup
-        | Api::GroupHeartbeat
-        | Api::LeaveGroup
-        | Api::CommitOffsets
-        | Api::CommittedOffsets
-        | Api::DeleteOffsets
-        | Api::ListGroups
-        | Api::DescribeGroup
-        | Api::DeleteGroup
-        | Api::InitTransactions
-        | Api::ProduceInTransaction
-        | Api::CommitInTransaction
-        | Api::EndTransaction
-        | Api::AbortTransaction
-        | Api::ListTransactions
-        | Api::HotPartitions
-        | Api::TopicSizes => Need::Named,
-    }
-}
-
 impl ShardHost {
     /// Whether a client may ask that at all; if not, it is told so.
     pub(super) fn may_ask(&mut self, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
-        match need_of(api) {
+        match registry::row(api).0 {
             Need::Nothing | Need::Named => true,
             Need::Cluster(operation) => self.may(from, frame, operation, Resource::CLUSTER),
         }

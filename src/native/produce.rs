@@ -2,22 +2,26 @@
 
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
-use ringmain_wire::native::frame::{self, Frame};
+use ringmain_wire::native::frame::{self, Api, Frame};
 use ringmain_wire::native::messages::{
-    ArchivedProduceRequest, PRODUCE_PARTS_MAX, ProduceRequest, ProduceResponse, ProducedPart as NativePart,
+    ACKS_CHECK_ONLY, ArchivedProduceRequest, PRODUCE_PARTS_MAX, ProduceRequest, ProduceResponse,
+    ProducedPart as NativePart,
 };
 
 use super::{Form, code_of};
+use crate::access::permissions::Operation;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 use crate::host::requests::PARTS_MAX;
+use crate::metadata::controller::Refusal;
 
 const _: () = assert!(PRODUCE_PARTS_MAX <= PARTS_MAX);
 
@@ -36,6 +40,14 @@ impl ShardHost {
                 return Flow::Next;
             }
         };
+        if request.acks == ACKS_CHECK_ONLY {
+            let response = match refuse_write(self, from, request) {
+                Some(refusal) => Form::of(frame).refuse(&refusal),
+                None => Form::of(frame).produced(Vec::new()),
+            };
+            self.answer_at_once(from.connection, response);
+            return Flow::Next;
+        }
         let acks = match check_request(request, frame.payload) {
             Ok(acks) => acks,
             Err((code, problem)) => {
@@ -77,6 +89,22 @@ impl Form {
         };
         self.encode(&ProduceResponse { parts: parts.into_iter().map(part).collect() })
     }
+}
+
+/// Why the client may not write to all the topics that a request names.
+fn refuse_write(host: &ShardHost, from: &Requester, request: &ArchivedProduceRequest) -> Option<Refusal> {
+    request.parts.iter().find_map(|part| {
+        let partition = PartitionId::new(TopicId(part.topic.0), PartitionIndex(part.partition.0.to_native()));
+        if let Some(PartError { reason, message, .. }) =
+            host.refuse_records(from, &Api::Produce, Operation::Write, partition)
+        {
+            return Some(Refusal { reason, message: message.unwrap_or_else(|| reason.to_string()) });
+        }
+        let topic = host.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
+        let message =
+            format!("topic {:?} is the broker's own; it can be read and not written to", topic.name);
+        Some(Refusal { reason: Reason::InvalidTopicName, message })
+    })
 }
 
 fn check_request(

@@ -16,6 +16,7 @@ use crate::access::permissions::{Operation, Resource};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::permissions::internal_topics::shows_setting;
 use crate::host::requester::Requester;
 use crate::metadata::catalog::Topic;
 use crate::metadata::controller::{
@@ -43,10 +44,7 @@ impl ShardHost {
         }
         match self.topic_named(&request.name) {
             Some(topic) => {
-                let mut description = self.description(topic);
-                if !self.judge().grants(from, Operation::DescribeConfigs, Resource::topic(&topic.name)) {
-                    description.configs.clear();
-                }
+                let description = self.description(from, topic);
                 self.reply(from, frame, &description)
             }
             None => {
@@ -153,10 +151,10 @@ impl ShardHost {
     }
 
     /// The answer to a request that asked for one decision, as they all do.
-    pub(crate) fn native_decision(&self, form: Form, decisions: Vec<Decision>) -> Bytes {
+    pub(crate) fn native_decision(&self, from: &Requester, form: Form, decisions: Vec<Decision>) -> Bytes {
         match decisions.into_iter().next().expect("one was asked for") {
             Ok(Decided::Topic(topic)) => match self.catalog.by_id(topic) {
-                Some(topic) => form.encode(&self.description(topic)),
+                Some(topic) => form.encode(&self.description(from, topic)),
                 None => {
                     let message = "the topic was deleted meanwhile".to_owned();
                     form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
@@ -189,7 +187,10 @@ impl ShardHost {
         }
     }
 
-    fn description(&self, topic: &Topic) -> TopicDescription {
+    /// A topic, with those of its settings that the client may see.
+    fn description(&self, from: &Requester, topic: &Topic) -> TopicDescription {
+        let shown =
+            topic.configs.iter().filter(|(key, _)| shows_setting(self.judge(), from, &topic.name, key));
         let config =
             |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
         TopicDescription {
@@ -201,7 +202,7 @@ impl ShardHost {
                 .into_iter()
                 .map(|part| self.with_leader(topic, part))
                 .collect(),
-            configs: topic.configs.iter().map(config).collect(),
+            configs: shown.map(config).collect(),
         }
     }
 

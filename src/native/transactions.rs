@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{Api, BODY_BYTES_MAX, Frame};
 use ringmain_wire::native::groups::GroupResults;
 use ringmain_wire::native::transactions::{
-    AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
-    ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest, TransactionDescription,
-    TransactionErrorCode as Code, TransactionResponse,
+    AbortTarget, AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest,
+    InitTransactionsRequest, ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
+    TransactionDescription, TransactionErrorCode as Code, TransactionResponse,
 };
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
@@ -38,7 +39,22 @@ impl ShardHost {
 
     pub(super) fn native_abort_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
         let Some(AbortTransactionRequest { id }) = self.decode(from, frame) else { return Flow::Next };
-        self.native_wish(from, frame, &id, Wish::Abort)
+        let wish = match AbortTarget::decode(frame.payload) {
+            Some(target) => Wish::AbortOnly(target),
+            None if frame.payload.is_empty() => Wish::Abort,
+            None => {
+                let problem = "the payload of an abort is a producer id, an epoch and a start time";
+                self.refuse(
+                    from,
+                    frame.header.api,
+                    frame.header.correlation,
+                    ErrorCode::MalformedRequest,
+                    problem,
+                );
+                return Flow::Next;
+            }
+        };
+        self.native_wish(from, frame, &id, wish)
     }
 
     pub(super) fn native_list_transactions(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {

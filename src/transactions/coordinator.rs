@@ -150,7 +150,9 @@ impl Entry {
         match wish {
             Wish::Enrol { .. } => Answer::Enrolled(CoordinatorPosition { epoch, offset: *offset }),
             Wish::Describe => Answer::Described(vec![known.describe(id, now, &self.unmarked)]),
-            Wish::Init { .. } | Wish::End { .. } | Wish::Abort => Answer::Holder(known.holder),
+            Wish::Init { .. } | Wish::End { .. } | Wish::Abort | Wish::AbortOnly(_) => {
+                Answer::Holder(known.holder)
+            }
         }
     }
 

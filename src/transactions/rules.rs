@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, TimestampMs};
-use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
+use ringmain_wire::native::transactions::{
+    AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
+};
 use ringmain_wire::peer::TransactionWish as Wish;
 
 use super::transaction::{State, Transaction};
@@ -40,7 +42,7 @@ pub(super) fn judge(
 ) -> Result<Verdict, Code> {
     match (wish, known) {
         (&Wish::Init { timeout_ms, held }, _) => init(known, timeout_ms, held, now, new_id),
-        (Wish::Abort | Wish::Describe, None) => Err(Code::UnknownId),
+        (Wish::Abort | Wish::AbortOnly(_) | Wish::Describe, None) => Err(Code::UnknownId),
         (Wish::Enrol { .. } | Wish::End { .. }, None) => Err(Code::UnknownProducer),
         (Wish::Enrol { holder, topics, only_checks }, Some(known)) => {
             enrol(known, *holder, topics, *only_checks, now)
@@ -55,6 +57,7 @@ pub(super) fn judge(
             Ok(Verdict::GrantedWith(fenced(known, None, now)))
         }
         (Wish::Abort, Some(_)) => Err(Code::InvalidState),
+        (&Wish::AbortOnly(target), Some(known)) => abort(known, target, now),
         (Wish::Describe, Some(_)) => Ok(Verdict::Granted),
     }
 }
@@ -62,6 +65,21 @@ pub(super) fn judge(
 /// An ongoing transaction, aborted by its coordinator. Its producer can go on only if it is `before`, and only with another one.
 pub(super) fn fenced(known: &Transaction, before: Option<Incarnation>, now: TimestampMs) -> Transaction {
     Transaction { holder: raised(known.holder), before, ..ending(known, false, now) }
+}
+
+/// Aborts the transaction that an operator has named. A repeated request succeeds again, and changes nothing.
+fn abort(known: &Transaction, target: AbortTarget, now: TimestampMs) -> Result<Verdict, Code> {
+    let current = AbortTarget { holder: known.holder, started: known.started };
+    match known.state {
+        State::Ongoing if current == target => Ok(Verdict::GrantedWith(fenced(known, None, now))),
+        State::CompleteAbort
+            if known.before.is_none()
+                && current == AbortTarget { holder: raised(target.holder), ..target } =>
+        {
+            Ok(Verdict::Granted)
+        }
+        _ => Err(Code::InvalidState),
+    }
 }
 
 fn ending(known: &Transaction, commits: bool, now: TimestampMs) -> Transaction {

@@ -7,7 +7,9 @@ use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, Marker, stamp};
 use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TimestampMs, TopicId,
 };
-use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
+use ringmain_wire::native::transactions::{
+    AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
+};
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::coordinator::{Coordinator, Delivery};
@@ -314,4 +316,36 @@ fn an_id_that_is_not_used_for_a_week_is_forgotten() {
     assert_eq!((world.state(), world.coordinator.bytes()), (None, 0));
     world.replace();
     assert_eq!(world.refusal(enrol(holder, 0, false)), Code::UnknownProducer);
+}
+
+/// An abort of the transaction that is open now, as it arrives over the wire.
+fn abort_of_open(world: &World) -> Wish {
+    let target = AbortTarget::of(&world.coordinator.list(world.now.wall, true)[0]).unwrap();
+    Wish::AbortOnly(AbortTarget::decode(&target.encode()).unwrap())
+}
+
+#[test]
+fn a_repeated_abort_succeeds_again_and_spares_the_next_producer() {
+    let (mut world, holder) = World::ongoing();
+    let abort = abort_of_open(&world);
+    assert_eq!(world.holder(abort.clone()), next(holder));
+    world.replace();
+    assert_eq!(world.holder(abort.clone()), next(holder));
+    let successor = world.holder(INIT);
+    assert!(matches!(world.ask(enrol(successor, 0, false)), Some(Answer::Enrolled(_))));
+    assert_eq!(world.refusal(abort), Code::InvalidState);
+    assert_eq!(world.holder(end(successor, true, false)), successor);
+}
+
+#[test]
+fn a_late_abort_spares_the_next_transaction_of_the_same_producer() {
+    for raises_epoch in [false, true] {
+        let (mut world, holder) = World::ongoing();
+        let abort = abort_of_open(&world);
+        let holder = world.holder(end(holder, true, raises_epoch));
+        world.pass(Duration::from_millis(1));
+        assert!(matches!(world.ask(enrol(holder, 0, false)), Some(Answer::Enrolled(_))));
+        assert_eq!(world.refusal(abort), Code::InvalidState);
+        assert_eq!(world.state().as_deref(), Some("Ongoing"));
+    }
 }

@@ -5,10 +5,13 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use ringmain_wire::ids::{PartitionIndex, TopicId};
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
-use ringmain_wire::native::messages::{DescribeTopicRequest, MetadataRequest};
+use ringmain_wire::native::messages::{
+    ACKS_CHECK_ONLY, DescribeTopicRequest, MetadataRequest, ProducePart, ProduceRequest,
+};
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::users::AlterUserRequest;
@@ -57,6 +60,8 @@ pub(crate) enum Inquiry {
     Recover(RecoverRequest),
     /// Whether somebody whom the gateway serves knows a password.
     CheckPassword(CheckPasswordRequest),
+    /// Whether this client may write to a topic.
+    CheckWrite(TopicId),
 }
 
 impl Inquiry {
@@ -91,6 +96,7 @@ impl Inquiry {
             Self::Decommission(_) => Api::Decommission,
             Self::Recover(_) => Api::Recover,
             Self::CheckPassword(_) => Api::CheckPassword,
+            Self::CheckWrite(_) => Api::Produce,
         }
     }
 }
@@ -183,6 +189,11 @@ impl Inquiries {
                 }
                 Inquiry::CheckPassword(body) => {
                     connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                &Inquiry::CheckWrite(topic) => {
+                    let parts = vec![ProducePart { topic, partition: PartitionIndex(0), length: 0 }];
+                    let body = ProduceRequest { acks: ACKS_CHECK_ONLY, timeout_ms: 0, parts };
+                    connection.send(api, &body, Vec::new(), deadline, purpose);
                 }
                 Inquiry::Topics => {
                     let body = MetadataRequest { topics: None };

@@ -1,5 +1,7 @@
 //! Who can log in.
 
+use ringmain_wire::ids::TopicId;
+use ringmain_wire::native::messages::ProduceResponse;
 use ringmain_wire::native::users::{AlterUserRequest, UserDescription, UsersResponse};
 use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse};
 
@@ -37,5 +39,14 @@ impl Client {
         request: CheckPasswordRequest,
     ) -> Result<CheckPasswordResponse, ClientError> {
         self.inquire(Inquiry::CheckPassword(request)).await
+    }
+
+    /// Checks that this client may write to a topic, and writes nothing. For the gateway of a node.
+    ///
+    /// # Errors
+    /// As above, and the refusal that a record for this topic would get.
+    #[doc(hidden)]
+    pub async fn check_write(&self, topic: TopicId) -> Result<(), ClientError> {
+        self.inquire::<ProduceResponse>(Inquiry::CheckWrite(topic)).await.map(drop)
     }
 }

@@ -3,6 +3,7 @@
 use core::fmt;
 
 use super::{ANY, Kind, Operation, Resource};
+use crate::access::internal_topics::GrantedBy;
 
 /// Longest name that is repeated, in letters: topics have shorter ones.
 const LETTERS_MAX: usize = 256;
@@ -24,8 +25,12 @@ impl Wish {
     }
 
     /// The command that permits it. None for who has not logged in: what he may do, everybody may, so he is to log in.
+    /// None, too, for what no ACL can permit.
     pub(crate) fn command(&self) -> Option<String> {
         let Self { user, operation, kind, name } = self;
+        if GrantedBy::of(*operation, Resource { kind: *kind, name }) == GrantedBy::NoAcl {
+            return None;
+        }
         let user = quoted(user.as_deref()?);
         let of = match kind {
             Kind::Cluster => "--cluster".to_owned(),

@@ -99,6 +99,13 @@ words! {
     TwoPhaseCommit = 15 "two-phase-commit",
 }
 
+impl Operation {
+    /// Whether it creates, alters or deletes something. A request that needs such a permission has to be audited.
+    pub(crate) const fn is_administrative(self) -> bool {
+        matches!(self, Self::Create | Self::Delete | Self::Alter | Self::AlterConfigs)
+    }
+}
+
 impl Kind {
     /// Whether there is something of this kind that one could do that with.
     pub fn has(self, operation: Operation) -> bool {

@@ -12,12 +12,13 @@ use super::list::{GroupList, Reader};
 use super::post::GroupPost;
 use super::seat::Seat;
 use super::several::SeveralAnswers;
-use super::{Asker, GROUPS_BYTES_MAX};
+use super::{Asker, GROUPS_BYTES_MAX, audit};
 use crate::groups::{
     Allowance, Answer, Coordinator, GroupError, ListGroups, OFFSETS_TOPIC, Request, Ticket, Topics,
     partition_of,
 };
 use crate::host::ShardHost;
+use crate::host::audit::PendingChange;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::Judge;
@@ -33,7 +34,7 @@ const FIRST_STEPS: usize = 64;
 #[derive(Debug)]
 pub(crate) enum GroupGather {
     /// To one question; from another node it comes as a frame for the client.
-    One { reply: Reply, original: Option<Original> },
+    One { reply: Reply, original: Option<Original>, change: PendingChange },
     /// To one for each of several groups.
     Several(SeveralAnswers),
     /// A list, from all coordinators.
@@ -79,7 +80,8 @@ impl ShardHost {
         if let Request::List(ListGroups { prefix, .. }) = request {
             self.begin_list(now, Reader::Client(reply), prefix, original);
         } else {
-            self.ask_group_for(now, reply, request, original, effects);
+            let change = PendingChange::begin(self, from, || audit::describe(&request));
+            self.ask_group_for(now, reply, request, original, change, effects);
         }
         Flow::Next
     }
@@ -91,9 +93,10 @@ impl ShardHost {
         reply: Reply,
         request: Request,
         original: Option<Original>,
+        change: PendingChange,
         effects: &mut Effects<Mail>,
     ) {
-        let number = self.requests.insert(Waiting::Groups(GroupGather::One { reply, original }));
+        let number = self.requests.insert(Waiting::Groups(GroupGather::One { reply, original, change }));
         self.route_question(now, number, 0, request, effects);
     }
 
@@ -120,7 +123,7 @@ impl ShardHost {
     ) -> Flow {
         let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
-        let several = GroupGather::Several(SeveralAnswers::new(Reply { key, form }));
+        let several = GroupGather::Several(SeveralAnswers::new(from.clone(), Reply { key, form }));
         let number = self.requests.insert(Waiting::Groups(several));
         self.put_questions(now, number, &mut Allowance::new(FIRST_STEPS), effects);
         if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
@@ -266,11 +269,15 @@ impl ShardHost {
         let judge = Judge::new(&self.catalog, self.login_desk.logins.demand);
         match (self.requests.get_mut(number), answer) {
             (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
-                if let Some(Waiting::Groups(GroupGather::One { reply, .. })) = self.requests.remove(number) {
+                if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
+                    self.requests.remove(number)
+                {
+                    audit::finish(&mut self.audit, change, &answer);
                     self.answer_group(reply, answer);
                 }
             }
             (Some(Waiting::Groups(GroupGather::Several(several))), answer) => {
+                audit::finish(&mut self.audit, several.take_change(place), &answer);
                 several.handle_answer(place, answer, judge);
                 self.settle_answers(number);
             }
@@ -287,7 +294,10 @@ impl ShardHost {
         if let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) {
             list.handle_frame(place, &frame);
             self.settle_answers(number);
-        } else if let Some(Waiting::Groups(GroupGather::One { reply, .. })) = self.requests.remove(number) {
+        } else if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
+            self.requests.remove(number)
+        {
+            audit::finish_remote(&mut self.audit, change, &frame);
             self.answer_group_frame(reply.key, frame);
         }
     }

@@ -5,6 +5,7 @@
 //! start, then its coordinator serves.
 
 mod ask;
+mod audit;
 mod certainty;
 mod elsewhere;
 mod list;

@@ -6,11 +6,12 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::PartitionIndex;
 
-use super::Asker;
 use super::ask::GroupGather;
 use super::seat::Seat;
+use super::{Asker, audit};
 use crate::groups::{Allowance, Answer, GroupError, Request};
 use crate::host::ShardHost;
+use crate::host::audit::PendingChange;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::Judge;
 use crate::host::reply::Reply;
@@ -124,10 +125,22 @@ impl ShardHost {
             left.spend(QUESTION_STEPS);
             match self.refuse_question(number, &question) {
                 Some(refusal) => self.handle_group_answer(number, place, question.refuse(refusal)),
-                None => self.route_question(now, number, place, question, effects),
+                None => {
+                    self.audit_question(number, place, &question);
+                    self.route_question(now, number, place, question, effects);
+                }
             }
         }
         self.settle_answers(number);
+    }
+
+    /// Begins the audit line of one question of a request about several groups.
+    fn audit_question(&mut self, number: RequestNumber, place: u32, question: &Request) {
+        let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else { return };
+        let change = PendingChange::begin(self, &several.from, || audit::describe(question));
+        if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number) {
+            several.changes.insert(place, change);
+        }
     }
 
     /// Why the client of a request about several groups may not ask that.

@@ -3,11 +3,13 @@
 //!
 //! Only so many questions are under way at a time: others are heard in between, and little waits to be written.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::groups::{Answer, Request};
+use crate::host::audit::PendingChange;
 use crate::host::permissions::Judge;
 use crate::host::reply::Reply;
+use crate::host::requester::Requester;
 
 /// Questions of one request that are under way at a time.
 const UNDER_WAY_MAX: usize = 256;
@@ -15,7 +17,10 @@ const UNDER_WAY_MAX: usize = 256;
 /// Answers that one client waits for together.
 #[derive(Debug)]
 pub(crate) struct SeveralAnswers {
+    pub(super) from: Requester,
     reply: Reply,
+    /// The audit lines of questions under way, by their position.
+    pub(super) changes: BTreeMap<u32, PendingChange>,
     /// What has come back, and is told once all before it is: of the questions that were put, from `told` on.
     answers: VecDeque<Option<Answer>>,
     told: u32,
@@ -26,8 +31,16 @@ pub(crate) struct SeveralAnswers {
 
 impl SeveralAnswers {
     /// The form of the reply knows the questions.
-    pub(super) fn new(reply: Reply) -> Self {
-        Self { reply, answers: VecDeque::new(), told: 0, has_asked_all: false, is_in_line: false }
+    pub(super) fn new(from: Requester, reply: Reply) -> Self {
+        Self {
+            from,
+            reply,
+            changes: BTreeMap::new(),
+            answers: VecDeque::new(),
+            told: 0,
+            has_asked_all: false,
+            is_in_line: false,
+        }
     }
 
     pub(super) fn reply(&self) -> &Reply {
@@ -50,6 +63,10 @@ impl SeveralAnswers {
         let place = self.told + self.answers.len() as u32;
         self.answers.push_back(None);
         Some((place, question))
+    }
+
+    pub(super) fn take_change(&mut self, place: u32) -> PendingChange {
+        self.changes.remove(&place).unwrap_or_default()
     }
 
     /// Asks nothing more: its client has gone.

@@ -13,11 +13,12 @@ use ringmain_wire::peer::{
     EnrolledCommit, TransactionAnswer as Answer, TransactionQuestion as Question, TransactionWish as Wish,
 };
 
-use super::{Errand, Origin, Reach, Task};
+use super::{Errand, Origin, Reach, Task, audit};
 use crate::data::produce::is_too_large;
 use crate::groups::host::Original;
 use crate::groups::{self, CommitOffsets, OFFSETS_TOPIC};
 use crate::host::ShardHost;
+use crate::host::audit::{Outcome, PendingChange};
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::reply::{Form, Reply};
@@ -35,9 +36,11 @@ pub(crate) struct Asking {
     reply: Reply,
     /// In the order of the questions.
     answers: Vec<Answer>,
+    /// The audit line of each question.
+    changes: Vec<PendingChange>,
     missing: usize,
     /// What is done once the one question is answered with yes.
-    then: Option<Box<OffsetsToCommit>>,
+    then: Option<Box<(OffsetsToCommit, PendingChange)>>,
 }
 
 /// Offsets that are to count if a transaction does.
@@ -87,8 +90,10 @@ impl ShardHost {
                 // The topic may be so new that this node has not heard of it.
                 Wish::Enrol { .. } | Wish::End { .. } if self.cluster.is_some() => Code::NotLeader.into(),
                 Wish::Enrol { .. } | Wish::End { .. } => Code::UnknownProducer.into(),
-                Wish::Abort | Wish::Describe if self.may_lack_topics() => Code::NotLeader.into(),
-                Wish::Abort | Wish::Describe => Code::UnknownId.into(),
+                Wish::Abort | Wish::AbortOnly(_) | Wish::Describe if self.may_lack_topics() => {
+                    Code::NotLeader.into()
+                }
+                Wish::Abort | Wish::AbortOnly(_) | Wish::Describe => Code::UnknownId.into(),
             });
         };
         Ok(Errand { partition, reach, question: Question::About(id.to_owned(), wish), batch: Bytes::new() })
@@ -144,11 +149,19 @@ impl ShardHost {
             self.answer_transactions(reply, Vec::new());
             return Flow::Next;
         }
+        let change = |question: &Addressed| {
+            PendingChange::begin(self, from, || audit::describe(&self.catalog, question.as_ref().ok()?))
+        };
+        let with_change = |offsets: OffsetsToCommit| {
+            let change = PendingChange::begin(self, from, || offsets.commit.describe());
+            Box::new((offsets, change))
+        };
         let asking = Asking {
             reply,
             answers: vec![Code::Unavailable.into(); missing],
+            changes: questions.iter().map(change).collect(),
             missing,
-            then: then.map(Box::new),
+            then: then.map(with_change),
         };
         let number = self.requests.insert(Waiting::Transactions(asking));
         let tasks = questions.into_iter().enumerate().map(|(place, question)| match question {
@@ -170,6 +183,7 @@ impl ShardHost {
         let Some(Waiting::Transactions(asking)) = self.requests.get_mut(number) else {
             unreachable!("a question about a transaction was answered twice");
         };
+        self.audit.finish(core::mem::take(&mut asking.changes[place]), audit::outcome(&answer));
         asking.answers[place] = answer;
         asking.missing -= 1;
         if asking.missing == 0
@@ -180,7 +194,12 @@ impl ShardHost {
                 (Some(offsets), &[Answer::Enrolled(enrolled)]) => {
                     self.commit_enrolled(now, reply, *offsets, enrolled, effects);
                 }
-                _ => self.answer_transactions(reply, answers),
+                (then, _) => {
+                    if let Some(offsets) = then {
+                        self.audit.finish(offsets.1, Outcome::Rejected);
+                    }
+                    self.answer_transactions(reply, answers);
+                }
             }
         }
     }
@@ -189,7 +208,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         reply: Reply,
-        offsets: OffsetsToCommit,
+        (offsets, change): (OffsetsToCommit, PendingChange),
         enrolled: CoordinatorPosition,
         effects: &mut Effects<Mail>,
     ) {
@@ -203,6 +222,6 @@ impl ShardHost {
             _ => None,
         };
         let request = groups::Request::CommitInTransaction(groups::Enrolment { holder, enrolled }, commit);
-        self.ask_group_for(now, reply, request, original, effects);
+        self.ask_group_for(now, reply, request, original, change, effects);
     }
 }

@@ -6,6 +6,7 @@
 //! `seat` (a coordinator and its log), `topic` (that log comes into being), `partitions` (markers), `gate` (first batches),
 //! `refusals` (who may say no).
 
+mod audit;
 mod clients;
 mod gate;
 mod partitions;

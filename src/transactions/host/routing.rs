@@ -9,8 +9,8 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    AskTransaction, TRANSACTIONS_VERSION, TransactionAnswer as Answer, TransactionAnswered,
-    TransactionQuestion as Question,
+    AskTransaction, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION, TransactionAnswer as Answer,
+    TransactionAnswered, TransactionQuestion as Question, TransactionWish as Wish,
 };
 
 use super::{Errand, Origin, Reach, Seat, Task};
@@ -72,7 +72,13 @@ impl ShardHost {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
             return self.transactions.answer(origin, Code::NotLeader);
         };
-        let (request, Errand { partition, question, batch, .. }) = (cluster.remote.next_number(), errand);
+        let (request, Errand { partition, mut question, batch, .. }) = (cluster.remote.next_number(), errand);
+        if let Question::About(_, wish @ Wish::AbortOnly(_)) = &mut question
+            && links.version(peer.node) < SAFEGUARDS_VERSION
+        {
+            // During a rolling upgrade: the coordinator can only abort whichever transaction is open.
+            *wish = Wish::Abort;
+        }
         let frame = encode(Kind::AskTransaction, &AskTransaction { request, partition, question }, [batch]);
         if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {
             cluster.remote.insert(

@@ -12,6 +12,10 @@ use crate::ids::{
 /// Batches that one produce request may have.
 pub const PRODUCE_PARTS_MAX: usize = 256;
 
+/// As [`ProduceRequest::acks`]: nothing is written. The request fails as a whole if the client may not write to one of its partitions;
+/// otherwise the response has no parts.
+pub const ACKS_CHECK_ONLY: i8 = i8::MIN;
+
 /// Declares bodies: plain data that is archived with rkyv.
 macro_rules! bodies {
     ($($(#[$doc:meta])* pub struct $name:ident { $($(#[$field_doc:meta])* pub $field:ident: $type:ty,)* })*) => {
@@ -201,7 +205,7 @@ bodies! {
 
     /// Appends batches; the payload holds them, one a part. Answered by [`ProduceResponse`] unless `acks` is 0.
     pub struct ProduceRequest {
-        /// 0: no answer. 1: when the leader has it durable. -1: when every in-sync replica has it durable.
+        /// 0: no answer. 1: when the leader has it durable. -1: when every in-sync replica has it durable. Or [`ACKS_CHECK_ONLY`].
         pub acks: i8,
         /// How long the answer may wait for replicas.
         pub timeout_ms: u32,

@@ -19,6 +19,41 @@ pub struct Incarnation {
     pub epoch: ProducerEpoch,
 }
 
+/// Identifies the transaction that an operator means, so that an abort which is repeated or delayed cannot hit a later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct AbortTarget {
+    /// Its producer.
+    pub holder: Incarnation,
+    /// When it began. In Kafka's older protocol all transactions of a producer share one epoch.
+    pub started: TimestampMs,
+}
+
+impl AbortTarget {
+    /// The open transaction of a transactional id, unless its outcome is decided already.
+    pub fn of(description: &TransactionDescription) -> Option<Self> {
+        (description.state == "Ongoing")
+            .then_some(Self { holder: description.holder, started: description.started })
+    }
+
+    /// The payload of an [`AbortTransactionRequest`]: producer id, epoch and start time, little-endian.
+    pub fn encode(self) -> Vec<u8> {
+        let Incarnation { producer, epoch } = self.holder;
+        [&producer.get().to_le_bytes()[..], &epoch.get().to_le_bytes(), &self.started.get().to_le_bytes()]
+            .concat()
+    }
+
+    /// The inverse of [`encode`](Self::encode); `None` for a payload of another length.
+    pub fn decode(payload: &[u8]) -> Option<Self> {
+        let (producer, rest) = payload.split_first_chunk()?;
+        let (epoch, started) = rest.split_first_chunk()?;
+        let holder = Incarnation {
+            producer: ProducerId(i64::from_le_bytes(*producer)),
+            epoch: ProducerEpoch(i16::from_le_bytes(*epoch)),
+        };
+        Some(Self { holder, started: TimestampMs(i64::from_le_bytes(started.try_into().ok()?)) })
+    }
+}
+
 bodies! {
     /// Takes a transactional id over, and aborts what its last holder has left open: [`TransactionResponse`].
     pub struct InitTransactionsRequest {
@@ -53,7 +88,8 @@ bodies! {
         /// Whether its records count.
         pub commits: bool,
     }
-    /// Aborts the open transaction of somebody else, and fences its producer: [`TransactionResponse`].
+    /// Aborts the open transaction of somebody else, and fences its producer: [`TransactionResponse`]. With an [`AbortTarget`] as the
+    /// frame's payload it aborts only that transaction, and is safe to repeat. Older brokers refuse the payload as malformed.
     pub struct AbortTransactionRequest {
         /// The transactional id.
         pub id: String,

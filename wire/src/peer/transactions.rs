@@ -6,7 +6,7 @@ use crate::batch::{CoordinatorPosition, Marker};
 use crate::ids::{Offset, PartitionId};
 use crate::native::groups::CommitOffsetsRequest;
 use crate::native::transactions::{
-    Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,
+    AbortTarget, Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,
 };
 
 /// Something for whoever leads a partition. A batch may follow.
@@ -73,11 +73,16 @@ pub enum TransactionWish {
         /// The next one has another epoch (KIP-890).
         raises_epoch: bool,
     },
-    /// An operator aborts it.
+    /// An operator aborts whichever transaction is open.
     Abort,
     /// Somebody wants to know of it.
     Describe,
+    /// An operator aborts this transaction and no other. Sent from [`SAFEGUARDS_VERSION`](super::SAFEGUARDS_VERSION) on.
+    AbortOnly(AbortTarget),
 }
+
+// Older nodes read the variants that they know only while the archived size stays the same.
+const _: () = assert!(size_of::<ArchivedTransactionWish>() == 20);
 
 /// What is answered.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

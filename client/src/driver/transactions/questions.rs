@@ -1,13 +1,14 @@
 //! Questions about transactions by whoever is not their producer.
 
+use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::transactions::{
-    AbortTransactionRequest, ListTransactionsRequest, ListTransactionsResponse, TransactionDescription,
-    TransactionResponse,
+    AbortTarget, AbortTransactionRequest, ListTransactionsRequest, ListTransactionsResponse,
+    TransactionDescription, TransactionErrorCode, TransactionResponse,
 };
 
 use super::line::{Attempts, check};
-use crate::core::group::Asked;
+use crate::core::group::{Asked, Loaded};
 use crate::driver::Client;
 use crate::error::ClientError;
 
@@ -37,23 +38,35 @@ impl Client {
         described.ok_or(ClientError::Protocol { violation: "a description of no transaction" })
     }
 
-    /// Aborts the open transaction of somebody else. Its producer is fenced: another one has to take the id.
+    /// Aborts the open transaction of somebody else. Its producer is fenced: another one has to take the id. Only the transaction that is
+    /// open when this is called is aborted, also if the request has to be repeated.
     ///
     /// # Errors
-    /// As above; [`InvalidState`](crate::TransactionErrorCode::InvalidState) when none is open, also where an attempt whose answer was
-    /// lost has aborted it.
+    /// As above; [`InvalidState`](crate::TransactionErrorCode::InvalidState) when none is open, or when it has ended meanwhile.
     pub async fn abort_transaction(&self, id: &str) -> Result<(), ClientError> {
         let mut attempts = self.attempts_to_ask();
+        let Some(target) = AbortTarget::of(&self.describe_transaction(id).await?) else {
+            return check(id, TransactionErrorCode::InvalidState.number(), None);
+        };
         loop {
-            let body = AbortTransactionRequest { id: id.to_owned() };
-            let question = Box::new(Asked { api: Api::AbortTransaction, body });
-            let answer = self.wait_for_answer(None, question, self.shared().request_timeout).await;
-            let answer = answer.and_then(|answer| Ok(frame::decode::<TransactionResponse>(&answer)?));
-            match answer.and_then(|answer| check(id, answer.error, answer.message)) {
+            match self.abort_once(id, Some(target)).await {
                 Ok(()) => return Ok(()),
+                // An older broker takes no target. Without one, a second attempt could abort the next transaction.
+                Err(ClientError::Refused { code: ErrorCode::MalformedRequest, .. }) => {
+                    return self.abort_once(id, None).await;
+                }
                 Err(error) => attempts.after(error).await?,
             }
         }
+    }
+
+    async fn abort_once(&self, id: &str, target: Option<AbortTarget>) -> Result<(), ClientError> {
+        let (body, payload) =
+            (AbortTransactionRequest { id: id.to_owned() }, target.map(|it| it.encode().into()));
+        let question = Box::new(Loaded { api: Api::AbortTransaction, body, payload });
+        let answer = self.wait_for_answer(None, question, self.shared().request_timeout).await?;
+        let TransactionResponse { error, message, .. } = frame::decode(&answer)?;
+        check(id, error, message)
     }
 
     async fn transactions(

@@ -94,6 +94,8 @@ impl Once {
     ) -> Result<Answered, Problem> {
         // Its id is part of the key, and somebody may have made it anew.
         let known = clients.caller.refreshed_topic(topic).await?;
+        // The journal is written with the node's rights, so the caller's are checked first: refused requests must not fill it.
+        clients.caller.check_write(known.id).await?;
         let open = match self.journal(clients.node).await {
             Ok(open) => open,
             Err(problem) => return Err(self.reconsider(problem).await),

@@ -9,7 +9,7 @@ use ringmain::transactions::{self, TRANSACTIONS_TOPIC};
 use ringmain_client::core::ConnectionId;
 use ringmain_shard::effect::DialToken;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ProducerId};
-use ringmain_wire::native::transactions::Incarnation;
+use ringmain_wire::native::transactions::{AbortTarget, Incarnation};
 
 use super::super::node::CLIENT_PORT;
 use super::super::wires::{Dial, Who};
@@ -57,9 +57,16 @@ pub(super) enum Ask {
         /// Who it has been so far, if it says that.
         held: Option<Incarnation>,
     },
-    /// An operator aborts what is open.
+    /// An operator looks up the open transaction.
+    Describe {
+        id: usize,
+    },
+    /// An operator aborts it.
     Abort {
         id: usize,
+        target: AbortTarget,
+        /// How many transactions of all ids had begun when it was looked up.
+        begun: usize,
     },
     Enrol {
         by: Holder,
@@ -109,6 +116,7 @@ pub(super) enum Reply {
     Refused(#[expect(dead_code, reason = "a run that fails prints it")] String),
     Done,
     Holder(Incarnation),
+    Ongoing(AbortTarget),
     Stored(Offset),
     /// Batches, and which transactions the reader has to drop itself: by producer and first offset.
     Batches(Vec<u8>, Vec<(ProducerId, Offset)>),
@@ -125,6 +133,7 @@ pub(super) enum Caller {
         round: u64,
     },
     Reader,
+    Operator,
     /// Who asks once for offsets that were committed just now.
     Checker,
     /// Who looks at all there is in the end.
@@ -237,7 +246,7 @@ impl World {
             | Ask::End { by: Holder { id, .. }, .. } => {
                 keeping(TRANSACTIONS_TOPIC, id_name(id), transactions::partition_of)
             }
-            Ask::CreateTopic | Ask::Abort { .. } | Ask::Open => None,
+            Ask::CreateTopic | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Open => None,
         }
     }
 
@@ -270,6 +279,7 @@ impl World {
         self.note("answer", [number, u64::from(matches!(reply, Reply::Lost)), 0]);
         match call.caller {
             Caller::Nobody => Ok(()),
+            Caller::Operator => self.operator_hears(call, reply),
             Caller::Producer { index, round } => self.producer_hears(index, round, call, reply),
             Caller::Reader | Caller::Checker | Caller::Auditor => self.reader_hears(call, reply),
         }

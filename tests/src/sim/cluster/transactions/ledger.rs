@@ -89,6 +89,18 @@ impl Ledger {
         self.transactions.len() as u32 - 1
     }
 
+    /// How many transactions have begun.
+    pub(super) fn begun(&self) -> usize {
+        self.transactions.len()
+    }
+
+    /// Whether a producer has ended a transaction itself that was not among the first `begun`.
+    pub(super) fn has_ended_since(&self, by: Holder, begun: usize) -> bool {
+        self.transactions[begun..]
+            .iter()
+            .any(|transaction| transaction.by == by && transaction.is_acknowledged)
+    }
+
     /// Names so many further records; gives the first.
     pub(super) fn add_records(&mut self, transaction: u32, partition: u32, count: u32) -> Tag {
         let records = &mut self.transactions[transaction as usize].records;

@@ -1,7 +1,7 @@
 //! Transactions in a cluster while things go wrong: producers write records to several partitions of a topic of their own together with
 //! offsets of a group, and readers ask any node for what is committed.
 //!
-//! Reading order: this file (how a run begins and ends), `producers`, `readers`, `calls` (how a question gets to a node, late or twice),
+//! Reading order: this file (how a run begins and ends), `producers`, `readers`, `operator`, `calls` (how a question gets to a node, late or twice),
 //! `native` and `kafka` (its bytes). `ledger` knows what each transaction has come to, and judges all that is heard of it; `copies`
 //! tells it what partitions commit, and watches their last stable offsets.
 
@@ -10,6 +10,7 @@ mod copies;
 mod kafka;
 mod ledger;
 mod native;
+mod operator;
 mod producers;
 mod readers;
 
@@ -38,8 +39,10 @@ use crate::sim::{MILLISECOND, SECOND};
 /// The topic that transactions write to.
 const TOPIC: &str = "payments";
 /// What runs have to meet.
-pub(super) const WANTED: [&str; 11] = [
+pub(super) const WANTED: [&str; 13] = [
     "operator aborts",
+    "operator's abort confirmed",
+    "late abort refused",
     "transaction committed",
     "transaction aborted",
     "transaction left open",

@@ -12,8 +12,8 @@ use ringmain_wire::native::messages::{
     ConfigEntry, CreateTopicRequest, ErrorBody, FetchPart, FetchRequest, FetchResponse, HelloRequest,
 };
 use ringmain_wire::native::transactions::{
-    AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
-    ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
+    AbortTarget, AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest,
+    InitTransactionsRequest, ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
     TransactionErrorCode as Code, TransactionResponse,
 };
 
@@ -41,7 +41,16 @@ pub(super) fn request(ask: &Ask, all: &Transactions, retention_bytes: Option<u64
                 CreateTopicRequest { configs, ..CreateTopicRequest::new(TOPIC, all.habits.partitions) };
             framed(Api::CreateTopic, &request)
         }
-        Ask::Abort { id } => framed(Api::AbortTransaction, &AbortTransactionRequest { id: id_name(id) }),
+        Ask::Describe { id } => framed(
+            Api::ListTransactions,
+            &ListTransactionsRequest { id: Some(id_name(id)), only_open: false },
+        ),
+        Ask::Abort { id, target, .. } => {
+            let (request, target) = (AbortTransactionRequest { id: id_name(id) }, target.encode());
+            let head =
+                frame::encode(Api::AbortTransaction.number(), false, 0, 0, &request, target.len() as u32);
+            return vec![head, target.into()];
+        }
         Ask::Init { id, timeout_ms, .. } => {
             framed(Api::InitTransactions, &InitTransactionsRequest { id: id_name(id), timeout_ms })
         }
@@ -122,8 +131,12 @@ pub(super) fn reply(ask: &Ask, answer: &[u8]) -> Reply {
         return if is_passing { Reply::Again } else { Reply::Refused(body::<ErrorBody>(&frame).message) };
     }
     match ask {
-        Ask::CreateTopic | Ask::Abort { .. } | Ask::Enrol { .. } | Ask::EnrolGroup { .. } => Reply::Done,
-        Ask::Init { .. } | Ask::End { .. } | Ask::Produce { .. } => {
+        Ask::CreateTopic | Ask::Enrol { .. } | Ask::EnrolGroup { .. } => Reply::Done,
+        Ask::Describe { .. } => {
+            let ListTransactionsResponse { transactions, .. } = body(&frame);
+            transactions.first().and_then(AbortTarget::of).map_or(Reply::Done, Reply::Ongoing)
+        }
+        Ask::Init { .. } | Ask::Abort { .. } | Ask::End { .. } | Ask::Produce { .. } => {
             let TransactionResponse { error, message, holder, base_offset } = body(&frame);
             let is_batch = matches!(ask, Ask::Produce { .. });
             refusal(error, message).unwrap_or(if is_batch {

@@ -103,9 +103,8 @@ impl World {
             if is_open && self.random.chance(25) {
                 return self.walk_away(index);
             }
-            if is_open && self.random.chance(10) {
-                self.tell("operator aborts", [id as u64, 0, 0]);
-                self.call(0, Call::new(Caller::Nobody, Dialect::Native, Ask::Abort { id }));
+            if is_open && self.random.chance(30) {
+                self.begin_abort(id);
             }
             if self.random.chance(20) {
                 self.tell("producer replaced", [id as u64, 0, 0]);

@@ -1,0 +1,43 @@
+//! Permissions on the broker's own topics. Their records and settings belong to all groups, transactional ids and topics, so an ACL that
+//! is meant for ordinary topics must not open them.
+
+use super::permissions::{Acl, Kind, Operation, Resource};
+use super::vouching::KEYS_TOPIC;
+use crate::metadata::catalog::is_internal;
+
+/// Which ACLs can grant an operation on a resource. Super users need none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GrantedBy {
+    /// Any that matches.
+    AnyAcl,
+    /// Only one that names the topic in full: no wildcard, no prefix, no ACL on the cluster.
+    NamingAcl,
+    NoAcl,
+}
+
+impl GrantedBy {
+    pub(crate) fn of(operation: Operation, resource: Resource<'_>) -> Self {
+        match (resource.kind, operation) {
+            // Hidden from wildcards, so that a consumer of all topics does not subscribe to one that it cannot read.
+            (Kind::Topic, Operation::Describe | Operation::DescribeConfigs)
+                if resource.name == KEYS_TOPIC =>
+            {
+                Self::NamingAcl
+            }
+            // A reader would see the keys of all users and topics, and a writer could mark their requests as done.
+            (Kind::Topic, _) if resource.name == KEYS_TOPIC => Self::NoAcl,
+            // Lag monitors read `__consumer_offsets`, so an administrator can permit that. No client can change these topics.
+            (Kind::Topic, Operation::Read) if is_internal(resource.name) => Self::NamingAcl,
+            _ => Self::AnyAcl,
+        }
+    }
+
+    /// Whether `acl`, the most specific one that allows the operation, is enough.
+    pub(crate) fn accepts(self, acl: &Acl, resource: Resource<'_>) -> bool {
+        match self {
+            Self::AnyAcl => true,
+            Self::NamingAcl => !acl.is_prefix && acl.name == resource.name,
+            Self::NoAcl => false,
+        }
+    }
+}
