@@ -79,6 +79,7 @@ impl World {
             Fault::HangingDisk => self.nodes[node].trouble.hangs_until = until,
             Fault::FullDisk => self.nodes[node].trouble.full_until = until,
             Fault::FailingDisk => self.nodes[node].trouble.fails_until = until,
+            Fault::FullLog => self.restart_with_full_log(node, other, time),
             Fault::JumpOfClock => {
                 self.nodes[node].wall_offset = self.random.below(7_200_000) as i64 - 3_600_000;
             }

@@ -110,7 +110,7 @@ pub(super) fn records_copied(nodes: &[Node]) -> u64 {
     copies.map(|(_, copy)| (copy.high_watermark().get() + copy.settled_end().get()).cast_unsigned()).sum()
 }
 
-/// What keeps the copies of all topics from being equal, if anything; each partition has at least so many.
+/// What keeps the copies of all topics from being equal, if anything; each partition has at least so many, or its replication factor.
 pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
     let Some(all) = partitions_of_all(nodes) else { return Some("no node knows the topic".to_owned()) };
 
@@ -121,6 +121,8 @@ pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
         // What was taken in a turn is nowhere to be read before it leaves for the log.
         let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.is_gathering());
         let is_equal = is_at_rest && marks.iter().all(|mark| *mark == marks[0] && mark.0 == mark.1.offset);
+        let topic = nodes.iter().find_map(|node| node.shards.first()?.host.inner().catalog().by_id(id.topic));
+        let copies = topic.map_or(copies, |topic| copies.min(topic.replication_factor.into()));
         if marks.len() < copies || !is_equal {
             return Some(format!("the copies of {id} have high watermark and end at {marks:?}"));
         }

@@ -16,6 +16,7 @@ pub mod command;
 mod encryption;
 mod faults;
 mod files;
+mod full_log;
 mod growth;
 mod joining;
 mod judge;
@@ -224,6 +225,7 @@ struct World {
 pub fn run(seed: u64) -> ClusterOutcome {
     let mut world = World::new(seed, None);
     world.plan.draw_outage(&mut Random::new(seed, 0x0a7_0009));
+    world.plan.draw_full_log(seed);
     finish(world)
 }
 

@@ -56,6 +56,8 @@ pub(super) enum Fault {
     FullDisk,
     /// Its disk fails now and then.
     FailingDisk,
+    /// It and another node crash, and it restarts with a log that may be too small for what it finds there.
+    FullLog,
     /// Its wall clock jumps.
     JumpOfClock,
     /// It is killed, and a topic is created meanwhile. See `outage`.
@@ -110,6 +112,7 @@ impl Fault {
             Self::HangingDisk => "disk hangs",
             Self::FullDisk => "disk full",
             Self::FailingDisk => "disk fails",
+            Self::FullLog => "restart with a full log",
             Self::JumpOfClock => "clock jumps",
             Self::CreateWhileDown => "topic created while a node is down",
             Self::ReplaceWhileMoving => "disk replaced during a move",

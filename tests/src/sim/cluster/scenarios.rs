@@ -125,6 +125,18 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 400, play: |world, _| world.kill_all(10) },
         ],
     },
+    // A node restarts with its log full of a partition whose other replica stays down. The other partitions need that node.
+    Scenario {
+        name: "restart-with-a-full-log",
+        scenes: &[
+            Scene { lasts: 2_000, play: |world, _| world.enlarge_logs() },
+            Scene { lasts: 1_000, play: |world, _| world.create_pair() },
+            Scene { lasts: 200, play: |world, _| world.look_up_topics() },
+            Scene { lasts: 2_000, play: |world, _| world.load_pair() },
+            Scene { lasts: 5_000, play: |world, _| world.strand_pair() },
+            Scene { lasts: 10, play: |world, _| world.check_beside_pair() },
+        ],
+    },
     // Two copies that were given up are a majority of the voters that they know, and would only have to hear the epoch of the one that went
     // on to outvote it.
     Scenario {

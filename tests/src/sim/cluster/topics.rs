@@ -39,7 +39,7 @@ pub(super) enum Fate {
     Unknown,
 }
 
-fn name_of(number: usize) -> String {
+pub(super) fn name_of(number: usize) -> String {
     format!("{PREFIX}{number}")
 }
 
