@@ -16,10 +16,10 @@ use super::{whole, work_of};
 /// The smallest window, in units of [`work_of`]. It keeps a local disk busy.
 const WINDOW_MIN: u64 = 1 << 20;
 /// Where followers or the disk are far away, the window is this multiple of the bandwidth-delay product.
-const WINDOW_GAIN: f64 = 2.0;
+const WINDOW_GAIN: f64 = 1.5;
 /// The lowest latency is taken over one to two such periods, so that a stall of the disk does not widen the window.
 const LATENCY_PERIOD: Duration = Duration::from_secs(5);
-/// Probes are at least this many latencies apart: each leaves storage idle for one.
+/// Probes are at least this many latencies apart: each leaves storage idle for about one.
 const PROBE_EVERY: u32 = 32;
 /// A batch that is unacknowledged for this long leaves the window: its partition is stalled, and the store's own limits apply.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ struct Window {
     /// Appended and not yet acknowledged, oldest first.
     batches: VecDeque<Queued>,
     latency: MinLatency,
-    /// The next batch waits until the window is empty, to measure the latency without a queue, as BBR's ProbeRTT does.
+    /// The next batch is alone in the window, to measure the latency without a queue, as BBR's ProbeRTT does.
     is_draining: bool,
     probed: Mono,
 }
@@ -121,9 +121,6 @@ impl BulkWindows {
     pub(super) fn handle_append(&mut self, now: Mono, partition: PartitionId, end: Offset, bytes: usize) {
         if let Some(window) = self.windows.iter_mut().find(|window| window.partition == partition) {
             let (work, is_probe) = (work_of(bytes), window.is_draining && window.batches.is_empty());
-            if is_probe {
-                (window.is_draining, window.probed) = (false, now);
-            }
             window.queued += work;
             window.batches.push_back(Queued { end, work, appended: now, is_probe });
         }
@@ -142,6 +139,7 @@ impl BulkWindows {
             while let Some(batch) = window.batches.pop_front_if(is_over) {
                 window.queued -= batch.work;
                 if batch.is_probe && batch.end <= committed {
+                    (window.is_draining, window.probed) = (false, now);
                     window.latency.record(now, now.since(batch.appended));
                 }
             }

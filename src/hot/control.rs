@@ -4,8 +4,6 @@
 const FIRST_PART: f64 = 0.1;
 /// They always get so much more than was usual for them, to work off what a spike or a stall of the disk has left.
 const ABOVE_USUAL: f64 = 1.25;
-/// The disk has time to spare while they may be held to such a part of what they got done.
-const SPARING_PART: f64 = 1.0 / 3.0;
 /// From look to look.
 const RISE: f64 = 1.04;
 const FALL: f64 = 0.85;
@@ -46,10 +44,6 @@ impl Control {
         let least = (usual * ABOVE_USUAL).max(capacity * least_part);
         let allowed = least.max(capacity * FIRST_PART);
         Self { allowed, least, capacity, senders: 1.0, unused_looks: 0, is_new: true }
-    }
-
-    pub(super) fn spares_disk(self) -> bool {
-        self.least <= self.capacity * SPARING_PART
     }
 
     pub(super) fn for_each_shard(self) -> f64 {

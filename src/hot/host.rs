@@ -178,7 +178,6 @@ impl ShardHost {
         hot.watch.look(now);
         hot.pace = hot.watch.pace();
         hot.handle_paces(now, self.identity.shard, &hot.paces());
-        self.store.set_paced(hot.watch.spares_disk());
         for peer in hot.peers.poll_senders(hot.pace.is_none()) {
             self.tell_pace(peer);
         }

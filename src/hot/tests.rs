@@ -193,13 +193,12 @@ fn beside_a_queue_that_stays_it_gets_what_was_set() {
 
 #[test]
 fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more() {
-    for (percent, spares_disk) in [(5, true), (60, false)] {
+    for percent in [5, 60] {
         // Theirs is less than a hundredth of the work.
         let mut shard = Shard { bytes: [BATCH_BYTES, 100], ..Shard::new() };
         (shard.watch.hot_share, shard.ahead[1].unwritten) = (Some(percent), 512 << 10);
         let (done, batches) = (shard.run(60, &[1_000, 1]), CAPACITY / 100 * u32::from(percent));
         assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
-        assert_eq!(shard.watch.spares_disk(), spares_disk);
     }
 }
 
@@ -308,7 +307,7 @@ fn what_is_sent_on_is_hot_when_it_takes_the_processor_and_is_judged_anew_with_an
     shard.ahead[1].unwritten = 4 << 20;
     shard.run(6, &[4 * CAPACITY, 5]);
     assert_eq!(limits(&shard), [(0, Limit::Forwarding)]);
-    assert!(shard.watch.pace().is_some() && !shard.watch.spares_disk());
+    assert!(shard.watch.pace().is_some());
     shard.is_sent_on[0] = false;
     shard.run(6, &[4 * CAPACITY, 5]);
     assert_eq!(limits(&shard), [(0, Limit::Processor)]);
@@ -437,17 +436,6 @@ fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_
         node.pass(Duration::from_millis(400));
         assert_eq!(at_once + acknowledged(&mut node, buyer), 6);
     }
-}
-
-#[test]
-fn the_store_knows_of_the_pace_for_as_long_as_there_is_one() {
-    let mut node = node();
-    overload(&mut node);
-    assert_eq!([0, 1].map(|shard| node.shard(shard).store.is_paced()), [true, false]);
-    let other = greet(&mut node, 0);
-    node.pass(Duration::from_secs(3));
-    node.send(other, &produce(&node, OTHERS, 10));
-    assert!(!node.shard(0).store.is_paced());
 }
 
 #[test]

@@ -295,11 +295,6 @@ impl Watch {
         self.loads.0.iter().filter_map(|load| Some(load.heat?.1))
     }
 
-    /// Whether hot partitions that are led here are pushed back so far that the disk has time to spare.
-    pub(super) fn spares_disk(&self) -> bool {
-        self.control.is_some_and(Control::spares_disk) && self.hot().any(|load| !load.is_sent_on)
-    }
-
     /// What each shard may let through for the hot partitions of this one, while they are pushed back.
     pub(super) fn pace(&self) -> Option<Pace> {
         let work_per_second = self.control?.for_each_shard();

@@ -3,7 +3,7 @@
 //! Where a former log file was kept, the next one is that file under another name, as it is: groups say which file they
 //! belong to. Nothing has to be allocated, written or discarded then. Otherwise a new one is made of zeroes, because a synced write
 //! to a block that was never written takes twice as long. Only a log that gets large batches without a pause does without them: they would
-//! take half of what the disk can do. That is no reason while their producers are pushed back.
+//! take half of what the disk can do.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -390,7 +390,7 @@ impl Store {
             self.preparation.start(file, path, effects);
         }
         let (wanted_bytes, file_bytes) = (self.commit.prepared_bytes_wanted(), self.config.commit.file_bytes);
-        let is_bulk = self.sharing.is_bulk() && !self.is_paced;
+        let is_bulk = self.sharing.is_bulk();
         if is_bulk
             && self.sharing.is_busy()
             && self.preparation.can_allocate

@@ -170,8 +170,6 @@ pub struct Store {
     config: StoreConfig,
     commit: GroupCommit,
     preparation: Preparation,
-    /// See [`Self::set_paced`].
-    is_paced: bool,
     pauses: Pauses,
     /// Oldest log file that is still open.
     file_oldest: u32,
@@ -226,7 +224,6 @@ impl Store {
         let mut store = Self {
             commit: GroupCommit::new(config.commit.clone()),
             preparation: Preparation::new(config.commit.file_bytes),
-            is_paced: false,
             pauses: Pauses::default(),
             file_oldest: 0,
             residents: Vec::new(),

@@ -1,4 +1,4 @@
-//! Large batches that come with long pauses, or are held to a pace, leave the disk and the loop time to spare. What counts then is how long
+//! Large batches that come with long pauses leave the disk and the loop time to spare. What counts then is how long
 //! the small writes of others take, so whatever need not happen with a large batch happens between two of them, a little at a time.
 
 use core::time::Duration;
@@ -16,7 +16,7 @@ const LARGE_PARTS: u32 = 8;
 /// After so long a pause no further large batch is expected.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// For how much of the time the log has much to write. A follower has nothing else to go by: only leaders know of a pace.
+/// For how much of the time the log has much to write.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
     /// Until when they count as long.
@@ -50,21 +50,10 @@ impl Pauses {
 }
 
 impl Store {
-    /// Whether large batches are held to a pace that leaves time to spare. Beyond what holds for long pauses, log files are always made of
-    /// zeroes then, and settled records get no new memory.
-    pub fn set_paced(&mut self, is_paced: bool) {
-        self.is_paced = is_paced;
-    }
-
-    /// As it was [set](Self::set_paced).
-    pub fn is_paced(&self) -> bool {
-        self.is_paced
-    }
-
     /// How many bytes one write beside the log may have; none if it has to wait until the log has written what it has. What `is_late`
     /// neither waits nor goes in pieces: producers would soon wait for it.
     pub(super) fn piece_beside_log(&self, is_late: bool) -> Option<usize> {
-        if !self.has_time() || is_late {
+        if !self.pauses.are_long || is_late {
             return Some(usize::MAX);
         }
         (self.commit.unwritten_bytes() <= LARGE_BYTES).then_some(PIECE_BYTES)
@@ -72,11 +61,7 @@ impl Store {
 
     /// Whether this is the time to have the kernel find memory for the next large batch.
     pub(super) fn wants_memory_ahead(&self) -> bool {
-        self.has_time() && self.commit.can_touch_further()
-    }
-
-    fn has_time(&self) -> bool {
-        self.is_paced || self.pauses.are_long
+        self.pauses.are_long && self.commit.can_touch_further()
     }
 }
 

@@ -40,9 +40,9 @@ impl Growth {
     }
 
     /// Records take `bytes` now. What they have given back is new again.
-    fn note(&mut self, now: Mono, bytes: usize, may_grow: bool) {
+    fn note(&mut self, now: Mono, bytes: usize) {
         self.bytes_max = self.bytes_max.min(bytes + GROWTH_BYTES).max(self.bytes_min);
-        while may_grow && bytes > self.bytes_max && self.bucket.take(now, GROWTH_BYTES as u64 / 4).is_ok() {
+        while bytes > self.bytes_max && self.bucket.take(now, GROWTH_BYTES as u64 / 4).is_ok() {
             self.bytes_max += GROWTH_BYTES / 4;
         }
     }
@@ -124,7 +124,7 @@ impl Leaving {
 impl Store {
     /// Gives memory back that nobody can ask for any more, and more of it where there is little left.
     pub(super) fn tend_memory(&mut self, now: Mono) {
-        self.settling.growth.note(now, self.tail_bytes, !self.is_paced);
+        self.settling.growth.note(now, self.tail_bytes);
         self.settling.leaving.go_on();
         self.bound_cache();
     }
@@ -176,13 +176,11 @@ mod tests {
         const MIB: usize = 1 << 20;
         let mut growth = Growth::new(&SettleConfig::within(4096 * MIB, 1 << 30));
         let mut allowed = |second: u64, bytes: usize| {
-            growth.note(Mono(second * 1_000_000_000), bytes * MIB, true);
+            growth.note(Mono(second * 1_000_000_000), bytes * MIB);
             growth.bytes_max / MIB
         };
         assert_eq!([allowed(1, 0), allowed(1, 390), allowed(1, 900), allowed(1, 900)], [384, 392, 416, 416]);
         assert_eq!([allowed(2, 900), allowed(3, 900), allowed(9, 470), allowed(9, 0)], [448, 480, 480, 384]);
-        growth.note(Mono(20_000_000_000), 900 * MIB, false);
-        assert_eq!(growth.bytes_max / MIB, 384);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What a store does beside its log while large batches are held to a pace, or come with long pauses.
+//! What a store does beside its log while large batches come with long pauses.
 
 use ringmain_wal::commit::GroupCommitConfig;
 
@@ -9,7 +9,7 @@ use crate::store::token::StoreToken;
 const VALUE_BYTES: usize = 300 << 10;
 const FILE_BYTES: u64 = 4 << 20;
 
-fn node(is_paced: bool) -> Node {
+fn node() -> Node {
     let settle = SettleConfig { start_bytes: 4 << 20, ..SettleConfig::within(64 << 20, 1 << 30) };
     let small = store_config(Generation(1), &settle);
     let commit = GroupCommitConfig {
@@ -23,7 +23,6 @@ fn node(is_paced: bool) -> Node {
     node.store = Store::new(config, Vec::new());
     node.pass(0);
     node.rest(0);
-    node.store.set_paced(is_paced);
     node
 }
 
@@ -47,8 +46,8 @@ fn beside_log(node: &Node) -> [Vec<usize>; 2] {
 
 /// Of zeroes, and of settled batches: how many writes began with a large batch, and the largest one of all.
 /// A batch is written in 1 ms, and the next one comes after the pause.
-fn writes_beside_batches(is_paced: bool, pause_ms: u64) -> [(usize, usize); 2] {
-    let (mut node, mut found) = (node(is_paced), [(0, 0); 2]);
+fn writes_beside_batches(pause_ms: u64) -> [(usize, usize); 2] {
+    let (mut node, mut found) = (node(), [(0, 0); 2]);
     for batch in 0..40 {
         if batch == 5 {
             // Pauses are known by now.
@@ -71,40 +70,24 @@ fn writes_beside_batches(is_paced: bool, pause_ms: u64) -> [(usize, usize); 2] {
 }
 
 #[test]
-fn zeroes_and_settled_batches_are_written_between_paced_or_rare_batches_and_in_small_pieces() {
-    assert_eq!(writes_beside_batches(true, 0), [(0, PIECE_BYTES); 2]);
-    assert_eq!(writes_beside_batches(false, 100), [(0, PIECE_BYTES); 2]);
-    for (begun, largest) in writes_beside_batches(false, 0) {
-        assert!(begun > 0 && largest > PIECE_BYTES, "without a pace: {begun}, {largest}");
+fn zeroes_and_settled_batches_are_written_between_rare_batches_and_in_small_pieces() {
+    assert_eq!(writes_beside_batches(100), [(0, PIECE_BYTES); 2]);
+    for (begun, largest) in writes_beside_batches(0) {
+        assert!(begun > 0 && largest > PIECE_BYTES, "without pauses: {begun}, {largest}");
     }
 }
 
 #[test]
-fn a_paced_log_that_is_never_idle_gets_its_files_and_is_settled_before_anybody_waits() {
-    let mut node = node(true);
-    produce(&mut node);
-    for _ in 0..60 {
-        produce(&mut node);
-        assert!(!node.store.commit.waits_for_file() && node.store.has_room_for(VALUE_BYTES));
-        let is_group = |(token, _): &(FileToken, _)| token.0 < StoreToken::Prepare.encode().0;
-        while let Some(place) = node.disk.under_way().iter().position(|operation| !is_group(operation)) {
-            node.complete(place);
+fn memory_for_the_next_batch_is_found_in_turns_of_its_own_while_batches_are_rare_and_the_log_is_idle() {
+    let turns = [false, true].map(|are_rare| {
+        let mut node = node();
+        if are_rare {
+            produce(&mut node);
+            node.pass(1);
+            while node.step() {}
+            node.pass(0);
+            node.pass(250);
         }
-        // All but the newest batch are written.
-        while node.store.unwritten_bytes() > 2 * VALUE_BYTES as u64 {
-            node.complete(node.disk.under_way().iter().position(is_group).unwrap());
-        }
-        assert!(node.store.unwritten_bytes() > VALUE_BYTES as u64);
-    }
-    assert!(node.store.counters().settled_bytes > 2 * FILE_BYTES, "{:?}", node.store.counters());
-    node.rest(1);
-    node.check_at_rest();
-}
-
-#[test]
-fn memory_for_the_next_batch_is_found_in_turns_of_its_own_while_batches_are_paced_and_the_log_is_idle() {
-    let turns = [false, true].map(|is_paced| {
-        let mut node = node(is_paced);
         produce(&mut node);
         assert!(!node.store.wants_memory_ahead());
         while node.step() {}

@@ -242,26 +242,6 @@ fn a_busy_log_gets_files_without_zeroes_and_leaves_them_when_batches_are_small()
 }
 
 #[test]
-fn a_busy_log_has_files_of_zeroes_while_its_producers_are_paced() {
-    let mut node = node();
-    let mut allocated_after = |is_paced| {
-        node.store.set_paced(is_paced);
-        for _ in 0..40 {
-            for id in [two(); 2].concat() {
-                node.produce(id, 1, VALUE_BYTES).unwrap();
-            }
-            node.rest(0);
-        }
-        let in_use = node.store.sharing.file_in_use().unwrap();
-        (node.store.counters().log_files_allocated, node.store.preparation.is_allocated(in_use))
-    };
-    let [before, paced, after] = [false, true, false].map(&mut allocated_after);
-    assert!(before.0 > 10 && after.0 > paced.0 + 10, "{before:?} {after:?}");
-    assert_eq!(paced, (before.0, false));
-    node.check_at_rest();
-}
-
-#[test]
 fn one_damaged_table_costs_nothing_and_two_are_told() {
     let mut node = node();
     load(&mut node, &two(), 100);
