@@ -423,8 +423,10 @@ fn a_copy_of_a_running_node_is_never_heard_whatever_its_generation() {
         assert_eq!(net.places[net.at(10)].links.stranger(net.now), None, "the cluster is healthy");
 
         // Node 1 forgets the copy, and there is no original to find.
-        net.kill(30);
-        net.kill(10);
+        for port in [30, 10] {
+            net.kill(port);
+            net.run();
+        }
         net.start_instance(1, 6, 10);
         net.run_until(net.now + Duration::from_secs(10));
         assert_eq!(net.accepted(10, 3), None);

@@ -74,3 +74,17 @@ fn a_transaction_that_a_late_request_ends_is_noticed() {
     let is_torn = |what: &str| what.starts_with("transaction ") && what.contains("; but ");
     assert!(failures.any(|(violation, _)| is_torn(&violation.what)));
 }
+
+#[test]
+fn copies_stay_out_and_nodes_are_found_at_new_addresses() {
+    let mut unmet = cluster::identity::WANTED.to_vec();
+    for seed in 0..100 {
+        let outcome = cluster::identity::run(seed);
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        unmet.retain(|what| !outcome.met.contains_key(what));
+        if unmet.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed has met {unmet:?}");
+}

@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tracing_subscriber::filter::LevelFilter;
 
 use super::scenarios::{SCENARIOS, Scenario};
-use super::{ClusterOutcome, growth, run, run_growing, run_scenario, run_transactions, transactions, wanted};
+use super::{
+    ClusterOutcome, growth, identity, run, run_growing, run_scenario, run_transactions, transactions, wanted,
+};
 
 #[derive(Debug)]
 struct Arguments {
@@ -22,6 +24,8 @@ struct Arguments {
     grows: bool,
     /// Clients have transactions.
     transacts: bool,
+    /// Addresses change, and disks are copied.
+    identity: bool,
 }
 
 /// What many seeds came to.
@@ -42,7 +46,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     let mut total = run_many(&arguments);
     let Arguments { seeds, scenario, .. } = &arguments;
     let number = seeds.end - seeds.start;
-    if scenario.is_none() && number > 1 && !arguments.grows && !arguments.transacts {
+    if scenario.is_none() && number > 1 && !arguments.grows && !arguments.transacts && !arguments.identity {
         // What was never met is told as well.
         for (what, _) in wanted() {
             total.met.entry(what).or_default();
@@ -64,6 +68,8 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     }
     let missed = if arguments.grows {
         growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
+    } else if arguments.identity {
+        identity::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
     } else if arguments.transacts {
         transactions::WANTED
             .into_iter()
@@ -87,8 +93,15 @@ fn missed(seeds: u64, met: &BTreeMap<&'static str, u64>) -> Vec<&'static str> {
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
-    let mut arguments =
-        Arguments { seeds: 0..0, scenario: None, jobs: 1, goes_on: false, grows: false, transacts: false };
+    let mut arguments = Arguments {
+        seeds: 0..0,
+        scenario: None,
+        jobs: 1,
+        goes_on: false,
+        grows: false,
+        transacts: false,
+        identity: false,
+    };
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => {
@@ -103,6 +116,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--jobs" => arguments.jobs = words.next()?.parse().ok()?,
             "--growth" => arguments.grows = true,
             "--transactions" => arguments.transacts = true,
+            "--identity" => arguments.identity = true,
             "--all" => arguments.goes_on = true,
             seed => {
                 let seed = seed.parse().ok()?;
@@ -111,6 +125,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         }
     }
     let is_one_kind = !arguments.transacts || !arguments.grows && arguments.scenario.is_none();
+    let is_one_kind = is_one_kind
+        && !(arguments.identity && (arguments.grows || arguments.transacts || arguments.scenario.is_some()));
     (is_one_kind && !arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
 }
 
@@ -129,6 +145,7 @@ fn run_many(arguments: &Arguments) -> Total {
                         Some(scenario) => run_scenario(scenario, seed),
                         None if arguments.grows => run_growing(seed),
                         None if arguments.transacts => run_transactions(seed),
+                        None if arguments.identity => identity::run(seed),
                         None => run(seed),
                     };
                     let mut total = total.lock().expect("no thread panics with the totals in hand");

@@ -23,11 +23,11 @@ impl World {
             return;
         }
         let fault = *self.random.pick(&self.plan.faults);
-        let nodes = self.nodes.len();
+        let nodes = self.cluster_size();
         let node = self.random.below(nodes as u64) as usize;
         let other = (node + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
         let time = self.random.between(20, 3_000) * MILLISECOND;
-        if !self.is_in_outage() && !self.is_deceived() {
+        if !self.is_in_outage() && !self.is_deceived() && !self.awaits_refusal() {
             self.strike(fault, node, other, time);
         }
         let gap = self.random.between(50 * MILLISECOND, self.plan.fault_gap_max);
@@ -37,7 +37,7 @@ impl World {
     /// Lets something go wrong with a node, or between it and another one, for a while.
     pub(super) fn strike(&mut self, fault: Fault, node: usize, other: usize, time: u64) {
         self.tell(fault.name(), [node as u64 + 1, other as u64 + 1, time / MILLISECOND]);
-        let (until, nodes) = (self.now + time, self.nodes.len());
+        let (until, nodes) = (self.now + time, self.cluster_size());
         match fault {
             Fault::Kill => self.end(node, Ending::Process, time),
             Fault::KillAll => (0..nodes).for_each(|node| self.end(node, Ending::Process, time)),
@@ -47,6 +47,10 @@ impl World {
             Fault::ReplaceDisk => self.replace_disk(node, time),
             Fault::CreateWhileDown => self.begin_outage(node),
             Fault::ReplaceWhileMoving => self.replace_while_moving(node, time),
+            Fault::NewAddress => self.change_addresses(node..node + 1, time),
+            Fault::NewAddresses => self.change_addresses(0..nodes, time),
+            Fault::SecondInstance => self.start_copies(node),
+            Fault::FounderLosesDisk => self.lose_founders_disk(time),
             Fault::RotInLog => self.rot_in_log(node, time),
             Fault::OlderDisk => self.copy_disk(node, time),
             Fault::Freeze => self.nodes[node].paused_until = until,
@@ -137,6 +141,7 @@ impl World {
     /// Nothing goes wrong any more, and writers go on until each partition has taken something.
     pub(super) fn heal(&mut self) {
         self.tell("faults end", [0; 3]);
+        self.end_identity_faults();
         self.phase = Phase::Healing { until: self.now + HEALED_WITHIN };
         let was_cut = self.severed.values().any(|&until| until + OUTDATED_FOR > self.now);
         self.asks_from = self.now + if was_cut { OUTDATED_FOR } else { 0 };

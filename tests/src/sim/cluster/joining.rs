@@ -105,8 +105,8 @@ impl World {
         if let Some(wire) = wire.take() {
             self.cut(wire);
         }
-        let others = self.nodes.len() - 1;
-        let asked = (node + 1 + self.random.below(others as u64) as usize) % self.nodes.len();
+        let others = self.cluster_size() - 1;
+        let asked = (node + 1 + self.random.below(others as u64) as usize) % self.cluster_size();
         let from = Who::Client { client: APPLICANTS + node, name: ConnectionId(0) };
         self.dial(Dial { from, token: DialToken(0), node: asked, port: PEER_PORT }, SECOND / 2);
         let is_there = !self.nodes[asked].is_down();
@@ -114,12 +114,13 @@ impl World {
     }
 
     pub(super) fn applicant_connected(&mut self, node: usize, made: u64) {
+        let host = self.flags(node).host.unwrap_or_default();
         let Standing::Asking { disk, wire: wire @ None, answer } = &mut self.nodes[node].standing else {
             return self.cut(made);
         };
         *wire = Some(made);
         answer.clear();
-        let site = Site { host: format!("node-{}", node + 1), port: PEER_PORT, rack: None };
+        let site = Site { host, port: PEER_PORT, rack: None };
         let application =
             Application { version_max: VERSION, node: Some(NodeId(node as u32 + 1)), disk: *disk, site };
         self.send((made, 0), encode(Kind::Apply, &application, []));

@@ -7,7 +7,7 @@
 //! commit while they do, and `voters` when those change; in the end `judge` compares their copies, and the [history](crate::history) is
 //! judged. In some runs `topics` come and go, and with `growth` nodes and copies do. With `transactions` there are clients that have
 //! such. `scenarios` are known ways in which others lost data; in one of them a `recovery` is needed. A `rush` makes a
-//! partition hot.
+//! partition hot. In `identity` runs, addresses change and disks are copied.
 
 mod agreement;
 mod arrival;
@@ -18,6 +18,7 @@ mod faults;
 mod files;
 mod full_log;
 mod growth;
+pub mod identity;
 mod joining;
 mod judge;
 mod node;
@@ -211,6 +212,7 @@ struct World {
     /// Of a disk that may be put back to that.
     older: Option<OlderCopy>,
     recovery: recovery::Recovery,
+    identity: identity::IdentityFaults,
     outage: Option<outage::Outage>,
     replacement: Option<replacement::Replacement>,
     met: BTreeMap<&'static str, u64>,
@@ -351,6 +353,7 @@ impl World {
             has_lost: false,
             older: None,
             recovery: recovery::Recovery::default(),
+            identity: identity::IdentityFaults::default(),
             outage: None,
             replacement: None,
             met: BTreeMap::new(),
@@ -369,7 +372,9 @@ impl World {
     }
 
     fn begin(&mut self) {
-        if let Some(growth) = self.plan.growth {
+        if !self.begin_identity_faults()
+            && let Some(growth) = self.plan.growth
+        {
             self.begin_growth(growth);
         }
         for node in 0..self.plan.founders() {

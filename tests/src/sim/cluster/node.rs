@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ringmain::boot::{BootOptions, Entropy, boot};
+use ringmain::boot::{BootOptions, Claim, Entropy, boot};
 use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_shard::compaction::{Compacted, CompactionNews, Obstacle};
@@ -22,11 +22,12 @@ use super::agreement::Met;
 use super::arrival::Arrival;
 use super::faults::Ending;
 use super::files::{Trouble, Work};
+use super::identity::Flags;
 use super::joining::Standing;
 use super::plan::{MEMORY_BYTES, Plan};
 use super::shards;
 use super::transactions::KAFKA_PORT;
-use super::wires::{Dial, Who, find, nanoseconds};
+use super::wires::{Dial, Who, nanoseconds};
 use super::{SimEvent, Step, World, stuck};
 use crate::sim::checker::Violation;
 use crate::sim::directory::SimDirectory;
@@ -68,7 +69,7 @@ pub(super) struct Node {
     /// How it gets into the cluster.
     pub(super) standing: Standing,
     /// It was asked to stop, and is started again after so long.
-    stopping: Option<u64>,
+    pub(super) stopping: Option<u64>,
     peer_ports: Vec<u16>,
     pub(super) works: BTreeMap<u64, Work>,
     pub(super) works_made: u64,
@@ -229,7 +230,7 @@ impl World {
             salt: LogSalt(self.random.number()),
         };
         let Some(admission) = self.admission(node, &mut entropy.disk_id) else { return Ok(()) };
-        let id = NodeId(node as u32 + 1);
+        let id = NodeId(self.original_of(node) as u32 + 1);
         let found = &mut self.nodes[node];
         found.is_off = false;
         found.disk.full = found.trouble.full_until > self.now;
@@ -261,6 +262,9 @@ impl World {
         if admission.is_none() && self.has_to_ask_again(node, &booted) {
             return Ok(());
         }
+        let Some(stops_if_claimed) = self.check_claim(node, &booted)? else { return Ok(()) };
+        let flags =
+            Flags { stops_if_claimed, accepts_loss: self.recovery.take_flag(node), ..self.flags(node) };
         let (generation, salt) = (booted.superblock.generation, booted.superblock.log_salt);
         self.tell("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
         let seed = self.random.number();
@@ -270,8 +274,7 @@ impl World {
         found.peer_ports =
             (0..shards).map(|shard| if shard == 0 { PEER_PORT } else { free + shard }).collect();
         let ports = found.peer_ports.clone();
-        found.shards =
-            shards::make(booted, admission, seed, &ports, &self.plan, self.recovery.take_flag(node));
+        found.shards = shards::make(booted, admission, seed, &ports, &self.plan, &flags);
         let now = found.clocks(self.now);
         found.shards.iter_mut().for_each(|shard| shard.host.begin(now));
         (0..shards).for_each(|shard| self.wake_shard(node, shard));
@@ -321,6 +324,11 @@ impl World {
 
     /// A shard leaves its loop; the process ends with the last one, or at once if storage failed.
     fn shard_stops(&mut self, node: usize, place: usize, reason: StopReason) -> Step {
+        if let StopReason::StorageFailed { message } = &reason
+            && let Some(address) = Claim::claimant(message)
+        {
+            return self.stop_claimed(node, address);
+        }
         let found = &mut self.nodes[node];
         match reason {
             StopReason::StorageFailed { message } if !found.trouble.has_failed => {
@@ -425,7 +433,8 @@ impl World {
     }
 
     fn watch(&mut self, node: usize, place: usize) -> Step {
-        if self.recovery.is_given_up(node) {
+        self.watch_copies(node, place)?;
+        if self.recovery.is_given_up(node) || node >= self.cluster_size() {
             return Ok(());
         }
         let mut met = Vec::new();
@@ -519,7 +528,8 @@ impl World {
                 self.close(end);
             }
             Effect::Connect { dial: token, address, within } => {
-                let (to, port) = find(&address).ok_or_else(|| stuck(format!("{address} is dialled")))?;
+                let (to, port) =
+                    self.route(&address).ok_or_else(|| stuck(format!("{address} is dialled")))?;
                 let connection = ConnectionId { slot: 0, generation: 0 };
                 let from = Who::Shard { node, start: self.nodes[node].start, shard, connection };
                 self.dial(Dial { from, token, node: to, port }, nanoseconds(within));

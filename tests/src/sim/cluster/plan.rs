@@ -60,6 +60,14 @@ pub(super) enum Fault {
     FullLog,
     /// Its wall clock jumps.
     JumpOfClock,
+    /// It comes back at another IP address. This and the next three are faults of `identity`.
+    NewAddress,
+    /// All do.
+    NewAddresses,
+    /// A copy of its disk is started on another host.
+    SecondInstance,
+    /// The first node of a joined cluster comes back with an empty disk and its old command line.
+    FounderLosesDisk,
     /// It is killed, and a topic is created meanwhile. See `outage`.
     CreateWhileDown,
     /// It comes back with an empty disk while one of its partitions moves slowly. See `replacement`.
@@ -114,6 +122,10 @@ impl Fault {
             Self::FailingDisk => "disk fails",
             Self::FullLog => "restart with a full log",
             Self::JumpOfClock => "clock jumps",
+            Self::NewAddress => "address changes",
+            Self::NewAddresses => "all addresses change",
+            Self::SecondInstance => "second instance",
+            Self::FounderLosesDisk => "first node loses its disk",
             Self::CreateWhileDown => "topic created while a node is down",
             Self::ReplaceWhileMoving => "disk replaced during a move",
         }

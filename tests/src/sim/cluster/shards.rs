@@ -7,22 +7,14 @@ use ringmain_shard::store::StoreConfig;
 use ringmain_shard::tls::TlsHost;
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::LogId;
-use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::messages::ShardEndpoint;
 use ringmain_wire::peer::Admission;
 
 use super::encryption;
-use super::node::{PEER_PORT, SHARD_PORT, Shard};
+use super::identity::Flags;
+use super::node::{SHARD_PORT, Shard};
 use super::plan::{MEMORY_BYTES, Plan};
-
-/// Whom a node asks first: those that it founds the cluster with, or was told of when it joined.
-fn first_peers(node: NodeId, admission: Option<&Admission>, plan: &Plan) -> Vec<PeerAddress> {
-    let founders = (1..=plan.founders() as u32).filter(|_| node.get() as usize <= plan.founders());
-    let founders = founders.map(|number| (NodeId(number), format!("node-{number}"), PEER_PORT));
-    let told = admission.into_iter().flat_map(|admission| admission.members.clone());
-    let others = founders.chain(told).filter(|(other, ..)| *other != node);
-    others.map(|(node, host, port)| PeerAddress { node, host, port }).collect()
-}
 
 /// One for each of the ports at which other nodes find them.
 pub(super) fn make(
@@ -31,14 +23,17 @@ pub(super) fn make(
     seed: u64,
     ports: &[u16],
     plan: &Plan,
-    accepts_loss: bool,
+    flags: &Flags,
 ) -> Vec<Shard> {
     let (node, shards) = (booted.superblock.node_id, ports.len() as u16);
     let leader_epoch = booted.leader_epoch();
     let Booted { superblock, catalog, partitions, damaged, former_logs, former_ends, .. } = booted;
     let endpoints: Vec<ShardEndpoint> =
         (0..shards).map(|shard| ShardEndpoint { shard: ShardId(shard), port: SHARD_PORT + shard }).collect();
-    let peers = first_peers(node, admission.as_ref(), plan);
+    let admitted_by = admission.iter().flat_map(|admission| admission.members.clone());
+    let admitted_by = admitted_by.map(|(node, host, port)| PeerAddress { node, host, port });
+    let peers: Vec<PeerAddress> = flags.peers.iter().cloned().chain(admitted_by).collect();
+    let has_peers = peers.iter().any(|peer| peer.node != node);
     let is_copy =
         partitions.iter().flatten().any(|log| log.id() == PartitionId::METADATA && log.is_replicated());
     let cluster = admission.map(|admission| admission.cluster);
@@ -92,9 +87,13 @@ pub(super) fn make(
             ports: ports.to_vec(),
             software: "simulated".to_owned(),
         };
-        let host = host.linked(Links::new(this, peers.clone())).with_former_ends(former_ends.clone());
-        let host = host.with_site(Some(format!("node-{node}")), None).with_loss_accepted(accepts_loss);
-        let host = if peers.is_empty() && !is_copy { host.alone_for_now() } else { host };
+        let links = Links::new(this, peers.clone()).with_seeds(&flags.seeds).with_name(flags.name.clone());
+        let host = host
+            .linked(links)
+            .with_new_directory(flags.stops_if_claimed)
+            .with_former_ends(former_ends.clone());
+        let host = host.with_site(flags.host.clone(), None).with_loss_accepted(flags.accepts_loss);
+        let host = if !has_peers && !is_copy { host.alone_for_now() } else { host };
         made.push(Shard::new(TlsHost::new(host, encryption::of(node, plan.encrypts)), shards));
     }
     made

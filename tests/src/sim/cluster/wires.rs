@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId as ClientConnection;
@@ -105,7 +104,7 @@ impl World {
         let Some(&Dial { from, token, node, port }) = self.dials.get(&number) else { return };
         let dialler = place_of(from);
         let is_severed = self.is_severed(dialler, node) || self.is_severed(node, dialler);
-        if is_severed || self.nodes[node].is_off {
+        if is_severed || self.nodes[node].is_off || self.drops_dial(node, port, node_of(from).is_none()) {
             self.after(200 * MILLISECOND, SimEvent::Dialled { dial: number });
             return;
         }
@@ -131,7 +130,7 @@ impl World {
         let acceptor = Who::Shard { node, start, shard, connection };
         let ends = [End::of(dialler), End::of(acceptor)];
         self.wires.insert(wire, Wire { ends, flying: [VecDeque::new(), VecDeque::new()] });
-        let at = |node: usize| SocketAddr::from(([10, 0, 0, node as u8 + 1], port));
+        let at = |node: usize| self.address_of(node, port);
         let remote = match from {
             Who::Shard { node, .. } => Some(node),
             Who::Client { client, .. } => client.checked_sub(APPLICANTS),
@@ -375,7 +374,8 @@ impl World {
 /// The node and port that an address leads to.
 pub(super) fn find(address: &str) -> Option<(usize, u16)> {
     let (host, port) = address.rsplit_once(':')?;
-    let number: usize = host.strip_prefix("node-").or_else(|| host.strip_prefix("10.0.0."))?.parse().ok()?;
+    let number: usize =
+        host.strip_prefix("node-").or_else(|| host.strip_prefix("10.0.")?.split('.').nth(1))?.parse().ok()?;
     Some((number.checked_sub(1)?, port.parse().ok()?))
 }
 

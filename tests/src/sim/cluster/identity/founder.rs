@@ -1,0 +1,106 @@
+//! The first node of a joined cluster loses its disk, and a supervisor starts it with its old command line again and again. Once the cluster
+//! has claimed it, no start may serve alone. After some refused starts the operator lets it join.
+//!
+//! Before the claim nothing tells it from a new single node, so clients are kept away from it.
+
+use ringmain::boot::{Booted, Claim};
+
+use crate::sim::MILLISECOND;
+use crate::sim::checker::Violation;
+use crate::sim::cluster::faults::Ending;
+use crate::sim::cluster::joining::Standing;
+use crate::sim::cluster::{SimEvent, Step, World, stuck};
+use crate::sim::directory::SimDirectory;
+use crate::sim::disk::Disk;
+
+/// Counted for each start that is refused.
+pub(super) const REFUSED: &str = "claimed node refuses to start";
+
+const FOUNDER: usize = 0;
+/// The supervisor's pause before a restart.
+const RESTART_AFTER: u64 = 200 * MILLISECOND;
+/// The operator steps in after so many refused starts.
+const REFUSALS: u32 = 3;
+
+/// The founder runs on a new disk.
+#[derive(Debug, Default)]
+pub(super) struct LostDisk {
+    is_claimed: bool,
+    refusals: u32,
+}
+
+impl World {
+    /// The founder comes back on an empty disk after `time`.
+    pub(in crate::sim::cluster) fn lose_founders_disk(&mut self, time: u64) {
+        if self.plan.founders() > 1
+            || self.has_lost
+            || self.identity.copies.is_some()
+            || !self.is_fully_replicated()
+        {
+            return;
+        }
+        self.has_lost = true;
+        self.identity.founder = Some(LostDisk::default());
+        self.wipe_founder(time);
+    }
+
+    /// The operator removes the new directory, and starts the node with `--join`.
+    pub(super) fn rejoin_founder(&mut self) {
+        if self.identity.founder.take().is_some() {
+            self.wipe_founder(0);
+            self.nodes[FOUNDER].standing = Standing::Joiner;
+            self.after(0, SimEvent::Boot { node: FOUNDER });
+        }
+    }
+
+    fn wipe_founder(&mut self, time: u64) {
+        self.end(FOUNDER, Ending::Process, time);
+        self.tell("comes back empty", [FOUNDER as u64 + 1, 0, 0]);
+        self.nodes[FOUNDER].disk = Disk::default();
+        self.changes.forget_disk(FOUNDER);
+    }
+
+    pub(in crate::sim::cluster) fn is_founder_alone(&self, node: usize) -> bool {
+        node == FOUNDER && self.identity.founder.is_some()
+    }
+
+    /// Decides as `serve` does whether a node that has read its disk may start. None if it is refused, else whether a claim stops it.
+    pub(in crate::sim::cluster) fn check_claim(
+        &mut self,
+        node: usize,
+        booted: &Booted,
+    ) -> Result<Option<bool>, Violation> {
+        let Some(lost) = self.identity.founder.as_mut().filter(|_| node == FOUNDER) else {
+            return Ok(Some(false));
+        };
+        let mut directory = SimDirectory::new(&mut self.nodes[node].disk, &mut self.random, None, 0);
+        match Claim::of(&mut directory, booted).map_err(|error| stuck(error.to_string()))? {
+            Claim::Recorded(_) => lost.refusals += 1,
+            _ if lost.is_claimed => {
+                let what = "node 1 serves alone again after its cluster has claimed it".to_owned();
+                return Err(Violation { invariant: "one cluster", what });
+            }
+            claim => return Ok(Some(claim == Claim::Stops)),
+        }
+        if lost.refusals < REFUSALS {
+            self.after(RESTART_AFTER, SimEvent::Boot { node });
+        } else {
+            self.rejoin_founder();
+        }
+        self.tell(REFUSED, [node as u64 + 1, 0, 0]);
+        Ok(None)
+    }
+
+    /// A shard has stopped because the member at `address` has claimed its node.
+    pub(in crate::sim::cluster) fn stop_claimed(&mut self, node: usize, address: &str) -> Step {
+        let Some(lost) = self.identity.founder.as_mut().filter(|_| node == FOUNDER) else {
+            return Err(stuck(format!("node {} stops for a claim, and has lost no disk", node + 1)));
+        };
+        let mut directory = SimDirectory::new(&mut self.nodes[node].disk, &mut self.random, None, 0);
+        // A full disk cannot store it.
+        lost.is_claimed |= Claim::record(&mut directory, address).is_ok();
+        let ending = *self.random.pick(&[Ending::Process, Ending::Power]);
+        self.end(node, ending, RESTART_AFTER);
+        Ok(())
+    }
+}
