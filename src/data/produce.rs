@@ -79,13 +79,18 @@ impl ShardHost {
         let here = self.identity.shard;
         let elsewhere = parts.clone().map(|part| (self.owner(part.partition), part.batch.len()));
         let elsewhere = elsewhere.filter(|&(owner, _)| owner != here);
-        let sizes = elsewhere.clone().map(|(_, bytes)| bytes);
+        let (sizes, mut lanes) = (elsewhere.clone().map(|(_, bytes)| bytes), &[Asking::Produce][..]);
         let bulk_slots = sizes.clone().max().map_or(0, |largest| {
+            let outstanding = self.connections.get(&from.connection).map_or(0, Connection::outstanding);
             let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.identity.shards - 1));
-            bulk_slots(per_shard, self.connections.get(&from.connection).map_or(0, Connection::outstanding))
+            let slots = bulk_slots(per_shard, outstanding);
+            // One request of each connection may always go: a stalled partition can hold all slots.
+            if slots > 0 && (outstanding > 0 || acks == Acks::None) {
+                lanes = &[Asking::BulkProduce, Asking::Produce];
+            }
+            slots
         });
-        let lanes = [Asking::BulkProduce, Asking::Produce].into_iter().skip(usize::from(bulk_slots == 0));
-        let mut needed = elsewhere.flat_map(|(owner, _)| lanes.clone().map(move |lane| (owner, lane)));
+        let mut needed = elsewhere.flat_map(|(owner, _)| lanes.iter().map(move |&lane| (owner, lane)));
         let full = needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane));
         drop(needed);
         if let Some((owner, lane)) = full {

@@ -514,3 +514,19 @@ fn a_bulk_load_has_no_window_while_it_is_alone_or_with_a_hot_share() {
     assert_eq!(burst(default_node(), 0, false), (0, 200 + 1));
     assert_eq!(burst(node(), 0, true), (0, 200 + 1));
 }
+
+#[test]
+fn a_large_request_is_forwarded_while_another_connection_holds_all_bulk_slots() {
+    let mut node = default_node();
+    let (order, other) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, BATCH_BYTES));
+    let forwarded = [order.repeat(200), other.repeat(2)].map(|bytes| {
+        let (connection, now, mut effects) = (greet(&mut node, 1), node.now, Vec::new());
+        node.shard_mut(1).handle(
+            now,
+            Event::Received { connection, data: Received::Lent(&bytes) },
+            &mut effects,
+        );
+        effects.len()
+    });
+    assert_eq!(forwarded, [112, 1]);
+}
