@@ -15,7 +15,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 pub(crate) use self::settings::check_alter;
-use self::settings::{alter, check_config, check_level, check_size, normalized, refuse_config};
+use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
 use super::catalog::{Catalog, Change, Topic, is_internal};
 use super::config;
 use super::layout::{self, LayoutChange};
@@ -397,9 +397,8 @@ impl Controller {
             );
             return Err(Refusal { reason: Reason::InvalidPartitions, message });
         }
-        let configs: Vec<_> = configs.iter().map(normalized).collect();
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
-        check_level(&configs, self.level)?;
+        let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
         check_size(&configs)?;
         let set = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone()));
         config::check_together(&set.collect()).map_err(refuse_config)?;

@@ -242,6 +242,11 @@ fn settings_are_logged_so_that_every_node_reads_them_right() {
         let upgrading = |key, value| logged(Level::TRANSACTIONS, is_new, key, value);
         assert_eq!(upgrading("min.insync.replicas", "4").as_deref(), Some("4"));
         assert_eq!(upgrading("compression.type", "lz4").as_deref(), Some("lz4"));
+        assert_eq!(upgrading("max.message.bytes", "104857600").as_deref(), Some("16777216"));
+        assert_eq!(
+            logged(Level::SAFEGUARDS, is_new, "max.message.bytes", "104857600").as_deref(),
+            Some("104857600")
+        );
         assert_eq!(upgrading("retention.ms", " -01").as_deref(), Some("-1"));
         assert_eq!(upgrading("cleanup.policy", " "), None, "an older node would delete records");
         assert_eq!(logged(Level::SAFEGUARDS, is_new, "cleanup.policy", " ").as_deref(), Some(""));

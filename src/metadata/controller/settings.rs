@@ -24,11 +24,12 @@ pub(super) fn alter(
 ) -> Result<(Decided, Option<Change>), Refusal> {
     let topic = known(catalog, &request.name)?;
     let configs = altered(topic, request)?;
-    if configs == topic.configs {
+    let configs =
+        for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
+    if configs.iter().map(|entry| (&entry.key, &entry.value)).eq(&topic.configs) {
         // The metadata log keeps every change for ever, and tools set the same again and again.
         return Ok((Decided::Topic(topic.id), None));
     }
-    let configs: Vec<_> = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
     if request.is_of_groups() {
         // Who only takes some away is never in the way.
         if !request.set.is_empty() && bytes_of(&configs) > GROUP_CONFIGS_BYTES_MAX {
@@ -40,7 +41,6 @@ pub(super) fn alter(
     } else {
         check_size(&configs)?;
     }
-    check_level(&configs, level)?;
     Ok((Decided::Topic(topic.id), Some(request.change(topic, configs, level))))
 }
 
@@ -108,14 +108,23 @@ pub(super) fn normalized(entry: &ConfigEntry) -> ConfigEntry {
     ConfigEntry { key: entry.key.clone(), value: config::normalized(&entry.key, &entry.value).into_owned() }
 }
 
-/// Refuses settings that would make a member which reads only `level` delete records.
-pub(super) fn check_level(configs: &[ConfigEntry], level: Level) -> Result<(), Refusal> {
-    if level >= Level::SAFEGUARDS || !config::has_empty_policy(configs) {
-        return Ok(());
+/// Settings in a form that a member which reads only `level` takes for the same. Refused where there is none.
+pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<Vec<ConfigEntry>, Refusal> {
+    if level >= Level::SAFEGUARDS {
+        return Ok(configs);
     }
-    let message = "cleanup.policy can be empty once every node of the cluster runs this release; until then use cleanup.policy=delete \
-                   with retention.ms=-1";
-    Err(refuse_config(message.to_owned()))
+    if config::has_empty_policy(&configs) {
+        let message = "cleanup.policy can be empty once every node of the cluster runs this release; until then use \
+                       cleanup.policy=delete with retention.ms=-1";
+        return Err(refuse_config(message.to_owned()));
+    }
+    // Outside this range it would fall back to the default. The nearest value within has the same effect.
+    for entry in configs.iter_mut().filter(|entry| entry.key == "max.message.bytes") {
+        if let Ok(bytes) = entry.value.parse::<u32>() {
+            entry.value = bytes.clamp(1, config::MAX_MESSAGE_BYTES_LIMIT).to_string();
+        }
+    }
+    Ok(configs)
 }
 
 /// Keys to put back: settings, or what another version has set.
