@@ -13,8 +13,8 @@ use super::throttle::LoginThrottle;
 use super::users::Users;
 use super::vouching::Voucher;
 
-/// Who has to log in.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Who has to log in, from the most lenient mode to the strictest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
     /// Nobody can.
     #[default]
@@ -23,6 +23,26 @@ pub enum Demand {
     Optional,
     /// Everybody, before anything else.
     Required,
+}
+
+impl Demand {
+    /// The value of `--auth`.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Optional => "optional",
+            Self::Required => "required",
+        }
+    }
+
+    /// The mode that `as u8` gives this number for. One that this release does not know counts as the strictest.
+    pub(crate) const fn of_number(number: u8) -> Self {
+        match number {
+            0 => Self::Off,
+            1 => Self::Optional,
+            _ => Self::Required,
+        }
+    }
 }
 
 /// How a client wants to log in.
@@ -58,7 +78,12 @@ impl Way {
 /// What a shard needs for logins.
 #[derive(Debug)]
 pub(crate) struct Logins {
+    /// The mode in force: that of the cluster. It changes while the node runs.
     pub(crate) demand: Demand,
+    /// The `--auth` of this node.
+    pub(crate) configured: Demand,
+    /// The node runs with `--auth-bypass`: it enforces no mode.
+    pub(crate) is_bypassed: bool,
     pub(crate) nonces: Nonces,
     /// Who clients are that show a certificate; none where nobody is asked for one.
     pub(crate) certificates: Option<UserRules>,
@@ -75,6 +100,8 @@ impl Logins {
     pub(crate) fn new(demand: Demand, secret: &[u8; 32]) -> Self {
         Self {
             demand,
+            configured: demand,
+            is_bypassed: false,
             nonces: Nonces::new(secret),
             certificates: None,
             lifetime: None,
@@ -91,6 +118,11 @@ impl Logins {
     /// The same; Kafka clients have to log in again after this time.
     pub(crate) fn with_lifetime(self, lifetime: Option<Duration>) -> Self {
         Self { lifetime, ..self }
+    }
+
+    /// With `--auth-bypass` set to `is_bypassed`.
+    pub(crate) fn with_bypass(self, is_bypassed: bool) -> Self {
+        Self { is_bypassed, ..self }
     }
 
     /// The same where whoever has `voucher` speaks for others.

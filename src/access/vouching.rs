@@ -1,12 +1,13 @@
 //! How the HTTP gateway of a node shows its shards that it may speak for others.
 
 use core::fmt;
-use core::sync::atomic::AtomicU64;
 use core::sync::atomic::Ordering::SeqCst;
+use core::sync::atomic::{AtomicU8, AtomicU64};
 use std::sync::Arc;
 
 use ring::hmac;
 
+use super::login::Demand;
 use super::throttle::LoginThrottle;
 
 /// The topic in which the gateway keeps which requests were carried out. It is the node's own.
@@ -24,6 +25,7 @@ const SECRET_BYTES: usize = 32;
 pub(crate) struct Voucher {
     secret: Arc<[u8; SECRET_BYTES]>,
     password_changes: Arc<AtomicU64>,
+    demand: Arc<AtomicU8>,
     pub(crate) throttle: Arc<LoginThrottle>,
 }
 
@@ -33,7 +35,7 @@ impl Voucher {
         let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"throttle");
         let seed = u64::from_le_bytes(*seed.as_ref().first_chunk().expect("a digest of 256 bits"));
         let throttle = Arc::new(LoginThrottle::new(seed));
-        Self { secret: Arc::new(secret), password_changes: Arc::default(), throttle }
+        Self { secret: Arc::new(secret), password_changes: Arc::default(), demand: Arc::default(), throttle }
     }
 
     /// What the gateway sends to vouch for a caller: the secret, followed by the stamp of the caller's password if it has shown one.
@@ -45,6 +47,16 @@ impl Voucher {
     pub(crate) fn check_proof<'a>(&self, proof: &'a [u8]) -> Option<&'a [u8]> {
         let (secret, stamp) = proof.split_at_checked(SECRET_BYTES)?;
         self.is_known_by(secret).then_some(stamp)
+    }
+
+    /// The login mode that the shards enforce. They check every request themselves, so the gateway may learn of a change late.
+    pub(crate) fn demand(&self) -> Demand {
+        Demand::of_number(self.demand.load(SeqCst))
+    }
+
+    /// The shards enforce this login mode from now on.
+    pub(crate) fn set_demand(&self, demand: Demand) {
+        self.demand.store(demand as u8, SeqCst);
     }
 
     /// A shard has applied the change of a password.

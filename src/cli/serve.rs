@@ -186,6 +186,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
         setup = setup.with_tls(settings);
     }
     setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
+    setup = setup.with_auth_bypass(arguments.logins.bypass(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
     if let Some(percent) = values.get("storage.hot_share", |text| parse_auto(text, within(1..=100_u8)))? {

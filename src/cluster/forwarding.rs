@@ -531,6 +531,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::Cluster;
+    use crate::cluster::testing::grant_lease;
     use crate::host::testing::TestNode;
     use crate::peer::Introduction;
 
@@ -541,6 +542,7 @@ mod tests {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
             ShardHost { cluster: Some(cluster), ..host }
         });
+        grant_lease(node.shard_mut(0));
         let connection = node.connect(0, Listener::Native);
         let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
         let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };

@@ -344,6 +344,7 @@ impl ShardHost {
         };
         let mut nodes = vec![here];
         let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
+        problems.extend(self.lease_problem().into_iter().chain(self.auth_problems()));
         problems.extend(self.conditions().into_iter().map(|(_, words)| words));
         for status in self.links.iter().flat_map(|links| links.status()) {
             let reachable = self.is_there(&status);

@@ -1,6 +1,6 @@
 //! How far the topics that this node knows may be relied on: others may have deleted one that it still has.
 //!
-//! A topic that comes into being again has another id. Some Kafka clients keep the first id that they hear for as long as they run.
+//! A topic that is created again has another id. Some Kafka clients keep the first id that they get for as long as they run.
 
 use core::time::Duration;
 
@@ -8,104 +8,68 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
 use crate::host::ShardHost;
+use crate::host::requester::Requester;
 use crate::metadata::catalog::Topic;
-
-/// A controller that is gone has a successor by then, and its node has heard what that one decided.
-const SUCCEEDED_WITHIN: Duration = Duration::from_secs(2);
-/// Who hears no controller for longer takes the others for gone. Nothing is decided without a majority, so what is known here is all that
-/// there is to be had, and is better than nothing.
-const HEARD_WITHIN: Duration = Duration::from_secs(10);
 
 /// What is known here of a topic by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Knowledge {
-    /// All that was decided, up to now or a moment ago.
+    /// The node has a [lease](super::lease): none of its topics is one whose deletion was acknowledged.
     Recent,
-    /// What was so before this node lost its controller.
+    /// It has lost its lease and its controller, while a majority may go on deciding. Clients should turn to another node.
     CutOff,
-    /// What was so before this node started, or before it lost a controller that it hears again.
+    /// It has just started or stood still, or it hears a controller again. It is likely to have a lease in a moment.
     Behind,
-    /// The same as in the last two, and nobody has been heard for long who would know better.
+    /// It has no lease, and too few other nodes run to decide anything. What it has is all that there is to be had.
     Alone,
 }
 
-/// Since when a shard knows no better.
-#[derive(Debug, Default)]
-pub(super) struct Age {
-    now: Mono,
-    began: Option<Mono>,
-    /// All that had been decided was known.
-    known: Option<Mono>,
-    /// A controller was heard.
-    heard: Option<Mono>,
-    /// This node is behind since then.
-    behind: Option<Mono>,
-}
-
-impl Age {
-    /// Time passes, with or without a controller.
-    pub(super) fn note(&mut self, now: Mono, is_current: bool, hears_one: bool) {
-        self.now = now;
-        self.began.get_or_insert(now);
-        if is_current {
-            self.known = Some(now);
-        }
-        if hears_one {
-            self.heard = Some(now);
-        }
-    }
-
-    /// What is known while not all that was decided is. `has_caught_up` with the controller that was heard last.
-    fn knowledge(&self, has_caught_up: bool) -> Knowledge {
-        let is_within = |since: Option<Mono>, span| since.is_some_and(|since| self.now <= since + span);
-        if is_within(self.known, SUCCEEDED_WITHIN) {
-            Knowledge::Recent
-        } else if !is_within(self.heard.or(self.began), HEARD_WITHIN) && self.began.is_some() {
-            Knowledge::Alone
-        } else if has_caught_up {
-            Knowledge::CutOff
-        } else {
-            Knowledge::Behind
-        }
+impl Knowledge {
+    /// Whether other nodes may know that a topic is gone which this one has.
+    pub(crate) const fn is_stale(self) -> bool {
+        matches!(self, Self::CutOff | Self::Behind)
     }
 }
 
 impl ShardHost {
     /// How far the topics that are known here may be relied on.
     pub(crate) fn knowledge(&self) -> Knowledge {
-        // Who has run alone and waits for its first peers has all that there are.
-        let Some(cluster) = self.cluster.as_ref().filter(|_| !self.is_outside_cluster()) else {
-            return Knowledge::Recent;
-        };
+        let Some(cluster) = &self.cluster else { return Knowledge::Recent };
         if cluster.replicas.has_just_woken() && self.catalog.members().len() > 1 {
-            return Knowledge::Behind;
+            Knowledge::Behind
+        } else if self.has_lease() {
+            Knowledge::Recent
+        } else if cluster.lease.is_alone() {
+            Knowledge::Alone
+        } else if cluster.lease.was_held() && cluster.leaders.of(PartitionId::METADATA).is_none() {
+            Knowledge::CutOff
+        } else {
+            Knowledge::Behind
         }
-        if cluster.leaders.are_current() {
-            return Knowledge::Recent;
-        }
-        cluster.age.knowledge(cluster.leaders.have_caught_up())
     }
 
-    /// A topic by its name. None while the name may stand for another one of which this node is about to hear: whoever says that there is
-    /// no such topic here tells the client to ask again.
+    /// A topic by its name. None while the name may stand for another topic elsewhere: the client is then told to try again.
     pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
-        self.catalog.by_name(name).filter(|_| self.knowledge() != Knowledge::Behind)
+        self.catalog.by_name(name).filter(|_| !self.knowledge().is_stale())
+    }
+
+    /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests get what this node has: metrics go on.
+    pub(crate) fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
+        if from.is_node_itself { self.catalog.by_name(name) } else { self.topic_named(name) }
     }
 
     /// Time passes for what is known here.
     pub(super) fn note_age(&mut self, now: Mono) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let hears_one = cluster.leaders.of(PartitionId::METADATA).is_some();
-        cluster.age.note(now, cluster.leaders.are_current(), hears_one);
+        self.note_request_time(now);
         let is_behind = self.knowledge() == Knowledge::Behind;
         if let Some(cluster) = &mut self.cluster {
-            cluster.age.behind = is_behind.then(|| cluster.age.behind.unwrap_or(now));
+            cluster.behind_since = is_behind.then(|| cluster.behind_since.unwrap_or(now));
         }
     }
 
-    /// Until when to wait for what was decided, while this node is behind.
+    /// Until when requests wait for the metadata, while this node is behind.
     pub(super) fn caught_up_by(&self, now: Mono, span: Duration) -> Option<Mono> {
         let cluster = self.cluster.as_ref().filter(|_| self.knowledge() == Knowledge::Behind)?;
-        Some(cluster.age.behind.unwrap_or(now) + span).filter(|&due| now < due)
+        Some(cluster.behind_since.unwrap_or(now) + span).filter(|&due| now < due)
     }
 }

@@ -132,10 +132,10 @@ impl ShardHost {
     }
 
     /// Whether others may know topics that this shard does not: it hears no controller, has not applied all that was decided before it
-    /// did, or has just stood still.
+    /// did, has no lease, or has just stood still.
     pub(crate) fn may_lack_topics(&self) -> bool {
         let is_behind = |cluster: &Cluster| !cluster.leaders.is_current || cluster.replicas.has_just_woken();
-        self.is_outside_cluster() || self.cluster.as_ref().is_some_and(is_behind)
+        self.is_outside_cluster() || self.cluster.as_ref().is_some_and(is_behind) || !self.has_lease()
     }
 
     /// What is said of a topic that is not known.

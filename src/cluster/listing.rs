@@ -5,6 +5,7 @@ use core::time::Duration;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
+use super::knowledge::Knowledge;
 use crate::host::ShardHost;
 use crate::metadata::controller::Refusal;
 
@@ -12,8 +13,8 @@ use crate::metadata::controller::Refusal;
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl ShardHost {
-    /// Why this node does not say which topics there are; none where it can. One that no longer hears a controller says which there were
-    /// when it did, and one that ran alone and waits for its first peers has all that there are.
+    /// Why this node does not say which topics there are; none where it can. One that is left alone says which there were when it
+    /// last heard a controller, and one that ran alone and waits for its first peers has all that there are.
     pub(crate) fn refuse_to_list(&self) -> Option<Refusal> {
         let cluster = self.cluster.as_ref()?;
         let knows_all = if self.is_outside_cluster() {
@@ -21,15 +22,17 @@ impl ShardHost {
         } else {
             cluster.leaders.have_caught_up() && !cluster.replicas.has_just_woken()
         };
-        self.refuse_to_judge().filter(|_| !knows_all)
+        self.refuse_to_judge().filter(|_| !knows_all || self.knowledge().is_stale())
     }
 
     /// Whether a Kafka request for all topics waits, with all that its connection has sent behind it. There is no error that all clients
     /// would take for "ask again", and those who read topics by pattern would give up what is not listed.
     pub(crate) fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let must_wait = self.refuse_to_list().is_some();
+        // The client of a node that is cut off is better served by another one at once.
+        let due = if self.knowledge() == Knowledge::CutOff { now } else { now + KNOWN_WITHIN };
         if let Some(cluster) = self.cluster.as_mut().filter(|_| must_wait) {
-            cluster.listings.entry(connection).or_insert(now + KNOWN_WITHIN);
+            cluster.listings.entry(connection).or_insert(due);
         }
         must_wait
     }

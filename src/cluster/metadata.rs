@@ -10,6 +10,8 @@ use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 use tracing::warn;
 
 use super::Cluster;
+use super::grants::is_revocation;
+use super::lease::LEASE;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::metadata::catalog::Change;
@@ -35,11 +37,16 @@ impl ShardHost {
     pub(super) fn begin_copies(&mut self) {
         let is_first = self.identity.shard == ShardId(0);
         let log = self.store.partition(PartitionId::METADATA);
+        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.lease.starts_valid) {
+            cluster.lease.extend(cluster.now + LEASE);
+        }
         if let Some(cluster) = &mut self.cluster
             && is_first
             && let Some(log) = log
         {
             (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
+            // Any change that was applied at the start may be a revocation.
+            cluster.grants.revoked = cluster.applied;
             if log.is_replicated() {
                 let id = PartitionId::METADATA;
                 // Who founded the cluster and stopped before its log says who votes is still the only one who does.
@@ -157,7 +164,12 @@ impl ShardHost {
             let Ok(mut records) = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX) else { continue };
             while let Some(Ok(record)) = records.next() {
                 match Change::decode(record.value.unwrap_or_default()) {
-                    Ok(change) => changes.push((record.timestamp, change)),
+                    Ok(change) => {
+                        if is_revocation(&change) {
+                            cluster.grants.revoked = applied;
+                        }
+                        changes.push((record.timestamp, change));
+                    }
                     Err(error) => warn!(
                         "skipped {error} in the metadata log: this node may lack topics or settings; run the release of the other nodes \
                          on it"
@@ -191,13 +203,6 @@ impl ShardHost {
         self.note_current();
         for shard in 1..self.identity.shards {
             self.peers.metadata_post.push(ShardId(shard), MetadataPost::Current);
-        }
-    }
-
-    /// The controller of this node has logged a change there, and applies it itself.
-    pub(crate) fn note_applied(&mut self, end: Offset) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.applied = cluster.applied.max(end);
         }
     }
 

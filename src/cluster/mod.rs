@@ -8,11 +8,13 @@
 //! `remote` (what other nodes were asked), `relay` (through another shard),
 //! `forwarding` (requests for partitions that another node leads), `echoes` (whether that one hears them), `distant` (records that have
 //! no copy here), `watermarks` (readers at the end of a copy), `clients` (those that go there themselves), `listing` (those that ask for
-//! all topics), `knowledge` (topics that others may have deleted), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
+//! all topics), `lease` and `grants` (whether the metadata here is current), `knowledge` and `fence` (what is served while it is not),
+//! `auth` (the login mode of the cluster), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
 //! (what people are told), `room` (what producers are told of full disks), `loss` (most disks are lost), `returned` (one that its cluster has gone
 //! on without), `set_back` (one that is an older copy), `certainty` (answers that only a leader may give),
 //! `growth` (nodes that come and go, partitions that move).
 
+mod auth;
 pub(crate) mod behind;
 pub(crate) mod certainty;
 mod clients;
@@ -20,8 +22,10 @@ mod copies;
 mod distant;
 pub(crate) mod drivers;
 mod echoes;
+pub(crate) mod fence;
 mod forwarding;
 mod founding;
+mod grants;
 pub(crate) mod growth;
 pub(crate) mod health;
 mod heat;
@@ -29,6 +33,7 @@ mod held;
 mod inquiry;
 pub(crate) mod knowledge;
 mod leaders;
+pub(crate) mod lease;
 mod listing;
 mod loss;
 mod metadata;
@@ -40,7 +45,7 @@ pub(crate) mod rollout;
 mod room;
 mod set_back;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod watermarks;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -88,7 +93,11 @@ pub(crate) struct Cluster {
     watermarks: Watermarks,
     watch: Watch,
     announcements: Announcements,
-    age: knowledge::Age,
+    pub(crate) lease: lease::Lease,
+    grants: grants::Grants,
+    peer_modes: auth::PeerModes,
+    /// Since when this shard expects to have current metadata in a moment.
+    behind_since: Option<Mono>,
     /// Kafka clients that wait until all topics are known here, and until when.
     listings: BTreeMap<ConnectionId, Mono>,
     /// The same for those who ask for topics by name.
@@ -142,7 +151,10 @@ impl Cluster {
             watermarks: Watermarks::default(),
             watch: Watch::default(),
             announcements: Announcements::default(),
-            age: knowledge::Age::default(),
+            lease: lease::Lease::default(),
+            grants: grants::Grants::default(),
+            peer_modes: auth::PeerModes::default(),
+            behind_since: None,
             listings: BTreeMap::new(),
             namings: BTreeMap::new(),
             held_due: Mono::default(),
@@ -234,6 +246,9 @@ impl ShardHost {
             Kind::Site => self.handle_site(from, frame),
             Kind::Moves => self.handle_moves(now.mono, frame),
             Kind::GiveWay => self.handle_give_way(frame),
+            Kind::LeaseRequest => self.handle_lease_request(from, frame),
+            Kind::LeaseGrant => self.handle_lease_grant(frame),
+            Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
             Kind::AcceptLoss => self.handle_loss_accepted(),
             Kind::Alive
             | Kind::Hello
@@ -253,6 +268,7 @@ impl ShardHost {
             self.take_restarts_back(peer);
         }
         let Some(cluster) = &mut self.cluster else { return };
+        cluster.lease.handle_link_event(&event);
         match event {
             LinkEvent::Up { peer, .. } => {
                 cluster.replicas.handle_heard(now, peer);
@@ -262,6 +278,7 @@ impl ShardHost {
                 self.tell_announcements(peer);
                 self.tell_driver(peer);
                 self.tell_site(peer);
+                self.report_auth_mode(peer);
             }
             LinkEvent::Lost { peer, loss } => {
                 cluster.backlog.remove(&peer);
@@ -324,6 +341,7 @@ impl ShardHost {
         self.handle_store(now, effects);
         self.apply_metadata(Offset(i64::MAX), effects);
         self.poll_current();
+        self.poll_lease(now, effects);
         if self.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
             self.log_group_settings();
         }

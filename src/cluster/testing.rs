@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ringmain_shard::replica::HEARTBEAT_EVERY;
 use ringmain_shard::replica::message::{Append, Body, Entry, Message};
 use ringmain_shard::replica::position::Position;
+use ringmain_shard::time::Mono;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::batch::{BatchBuilder, Codec, stamp};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};
@@ -16,7 +17,13 @@ use crate::peer::{Introduction, Links, Peer};
 
 /// Node 1 with two shards and an empty copy of the metadata, and who votes there.
 pub(super) fn follower() -> (TestNode, Voters) {
+    follower_with(|host| host)
+}
+
+/// [`follower`] with shards that `prepare` has set up.
+pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNode, Voters) {
     let mut node = TestNode::new(2, |host| {
+        let host = prepare(host);
         let this = Introduction { node: NodeId(1), shard: host.identity.shard, ..Introduction::default() };
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         // What it has to say to the other node is lost.
@@ -32,8 +39,13 @@ pub(super) fn follower() -> (TestNode, Voters) {
     (node, voters)
 }
 
+/// Gives a shard a lease that outlasts the test.
+pub(crate) fn grant_lease(host: &mut ShardHost) {
+    host.cluster.as_mut().unwrap().lease.extend(Mono(u64::MAX));
+}
+
 /// There is a topic `orders`.
-pub(super) fn orders() -> Change {
+pub(crate) fn orders() -> Change {
     Change::CreateTopic {
         id: TopicId([1; 16]),
         name: "orders".to_owned(),

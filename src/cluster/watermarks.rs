@@ -110,7 +110,7 @@ mod tests {
     use ringmain_wire::peer::{VERSION, Welcome};
 
     use super::*;
-    use crate::cluster::testing::{append, follower, orders_entry, tell};
+    use crate::cluster::testing::{append, follower, grant_lease, orders_entry, tell};
     use crate::host::mail::Mail;
     use crate::host::testing::{TestNode, request};
     use crate::metadata::catalog::Change;
@@ -154,6 +154,7 @@ mod tests {
     fn follower_of_a_record() -> TestNode {
         let (mut node, voters) = follower();
         connect(&mut node);
+        (0..2).for_each(|shard| grant_lease(node.shard_mut(shard)));
         node.apply(&Change::CreateTopic {
             id: ID.topic,
             name: "sales".to_owned(),

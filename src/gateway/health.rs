@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::App;
 use super::problem::Problem;
+use crate::cluster::fence::NO_LEASE;
 use crate::cluster::rollout;
 
 /// A node that takes longer for the smallest question is not ready. An election takes less.
@@ -70,6 +71,9 @@ async fn find_obstacle(client: &Client) -> Result<Option<&'static str>, ClientEr
         // several times, and producers wait meanwhile.
         client.stages().await?;
         return Ok(None);
+    }
+    if cluster.problems.iter().any(|problem| problem == NO_LEASE) {
+        return Ok(Some("does not have the current metadata of its cluster"));
     }
     let stats = client.stats().await?;
     if counts(&stats, "outside_cluster") && (has_controller || client.known_topics().await?.is_empty()) {

@@ -24,7 +24,8 @@ use crate::access::vouching::Voucher;
 /// How requests say whom they come from.
 #[derive(Debug)]
 pub(super) struct Logins {
-    demand: Demand,
+    /// Has the login mode, which follows the cluster.
+    voucher: Voucher,
     /// Encrypted clients are to show a certificate that names a user, or to log in.
     asks_certificates: bool,
     passwords: Passwords,
@@ -33,14 +34,14 @@ pub(super) struct Logins {
 }
 
 impl Logins {
-    pub(super) fn new(demand: Demand, asks_certificates: bool, voucher: Voucher) -> Self {
+    pub(super) fn new(asks_certificates: bool, voucher: Voucher) -> Self {
         let sessions = Sessions::new(&voucher);
-        Self { demand, asks_certificates, sessions, passwords: Passwords::new(voucher) }
+        Self { asks_certificates, sessions, passwords: Passwords::new(voucher.clone()), voucher }
     }
 
     /// Whether anybody can log in.
     pub(super) fn are_possible(&self) -> bool {
-        self.demand != Demand::Off
+        self.voucher.demand() != Demand::Off
     }
 
     /// Whether that is the user's password, which the broker is asked in the name of the node itself.
@@ -120,7 +121,7 @@ async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderM
         return Ok(Who { user: sender.user.clone(), ..nobody });
     }
     let is_asked = app.logins.asks_certificates && sender.is_encrypted;
-    if app.logins.demand == Demand::Required || is_asked {
+    if app.logins.voucher.demand() == Demand::Required || is_asked {
         let detail = "this broker serves nobody who has not logged in: send a name and a password";
         return Err(refusal(detail));
     }

@@ -62,7 +62,6 @@ use self::sizes::Sizes;
 use self::streams::Streams;
 use self::traffic::Traffic;
 use crate::access::certificates::UserRules;
-use crate::access::login::Demand;
 use crate::access::vouching::Voucher;
 use crate::tls::Tls;
 use crate::wrong_port::{ClientPorts, WrongPorts};
@@ -89,8 +88,6 @@ pub(crate) struct GatewayOptions {
     pub(crate) ports: ClientPorts,
     /// Where clients may speak with TLS, and native ones, too.
     pub(crate) tls: Option<Arc<Tls>>,
-    /// Who has to log in.
-    pub(crate) logins: Demand,
     /// Who clients are by their certificates; none where they are not asked for one.
     pub(crate) user_rules: Option<UserRules>,
     /// What the shards believe it by for whom it asks.
@@ -132,16 +129,7 @@ struct App {
 impl App {
     fn new(options: GatewayOptions, closing: watch::Receiver<bool>) -> Self {
         let GatewayOptions {
-            native,
-            data_dir,
-            names,
-            rate,
-            connections_max,
-            tls,
-            logins,
-            user_rules,
-            voucher,
-            ..
+            native, data_dir, names, rate, connections_max, tls, user_rules, voucher, ..
         } = options;
         let tls =
             tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
@@ -150,7 +138,7 @@ impl App {
             node: door.open_for_node(),
             porter: door.open_for_node(),
             callers: Callers::new(door),
-            logins: Logins::new(logins, user_rules.is_some(), voucher),
+            logins: Logins::new(user_rules.is_some(), voucher),
             traffic: Traffic::default(),
             scrapes: Scrapes::default(),
             sizes: Sizes::default(),
@@ -263,7 +251,6 @@ mod tests {
             connections_max: 1,
             ports: ClientPorts::default(),
             tls: None,
-            logins: Demand::Off,
             user_rules: None,
             voucher: Voucher::new([0; 32]),
         };

@@ -8,7 +8,6 @@ use tokio::sync::watch;
 
 use super::callers::{Caller, Who};
 use super::{App, GatewayOptions};
-use crate::access::login::Demand;
 use crate::serve::{Beside, ServeOptions};
 use crate::wrong_port::ClientPorts;
 
@@ -41,7 +40,6 @@ impl Stand {
             connections_max: 64,
             ports: ClientPorts::default(),
             tls: None,
-            logins: Demand::Off,
             user_rules: None,
             voucher: node.voucher.clone(),
         };

@@ -36,6 +36,7 @@ impl ShardHost {
     /// The same as a node that is alone until another one asks to join it. To be called behind all that is said of other nodes.
     #[must_use]
     pub fn alone_for_now(mut self) -> Self {
+        self.cluster.iter_mut().for_each(|cluster| cluster.lease.starts_valid = true);
         self.growth.dormant = self.cluster.take().map(Box::new);
         self
     }

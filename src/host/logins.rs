@@ -178,6 +178,7 @@ impl ShardHost {
     #[must_use]
     pub(crate) fn with_logins(mut self, logins: Logins) -> Self {
         self.login_desk.logins = logins;
+        self.begin_auth();
         self
     }
 

@@ -10,7 +10,6 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::topics::Topics;
-use crate::cluster::knowledge::Knowledge;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 use crate::metadata::catalog::Topic;
@@ -155,10 +154,10 @@ impl ShardHost {
     /// Says of a partition who leads it, if anybody does, and since when: none where this broker does, or knows of no such partition.
     pub(super) fn led_by_other(&self) -> impl Fn(PartitionId) -> Option<(Option<NodeId>, LeaderEpoch)> {
         // A topic may be gone of which this node is about to hear: nobody is to read its records again, or to add any.
-        let is_behind = self.knowledge() == Knowledge::Behind;
+        let is_stale = self.knowledge().is_stale();
         move |id| {
             self.cluster.as_ref().and_then(|_| self.catalog.topic_of(id))?;
-            let led = if is_behind { (None, LeaderEpoch(-1)) } else { self.known_leader(id) };
+            let led = if is_stale { (None, LeaderEpoch(-1)) } else { self.known_leader(id) };
             (led.0 != Some(self.identity.node)).then_some(led)
         }
     }

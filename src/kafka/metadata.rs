@@ -49,7 +49,7 @@ impl ShardHost {
                 }
             }
             wanted.denied = self.take_denied(asked, &mut by);
-            if self.kafka.auto_create_topics && request.allow_auto_topic_creation {
+            if self.kafka.auto_create_topics && request.allow_auto_topic_creation && !self.is_fenced() {
                 wanted.denied.names.extend(self.take_not_to_create(asked, &mut by));
                 let missing = by.names.iter().filter(|name| self.catalog.by_name(name).is_none());
                 let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
@@ -164,6 +164,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::Cluster;
+    use crate::cluster::testing::grant_lease;
     use crate::groups::Allowance;
     use crate::host::requester::Requester;
     use crate::host::testing::{TestNode, config};
@@ -265,6 +266,8 @@ mod tests {
     #[test]
     fn tools_are_not_told_either_that_a_topic_is_missing_which_others_may_know() {
         let mut client = client_without_controller();
+        // A lease says nothing of topics that were created.
+        grant_lease(client.node.shard_mut(0));
         let topics = vec![TopicRequest { name: "orders" }];
         let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
         let response: DescribeTopicPartitionsResponse<'_> = answer.read();

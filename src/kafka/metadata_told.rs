@@ -175,7 +175,7 @@ impl Told {
 
     fn by_id<'a>(&mut self, host: &'a ShardHost, id: TopicId) -> MetadataResponseTopic<'a> {
         let topic = host.catalog.by_id(id);
-        if let Some(topic) = topic.filter(|_| host.knowledge() != Knowledge::Behind) {
+        if let Some(topic) = topic.filter(|_| !host.knowledge().is_stale()) {
             return self.tell(host, topic);
         }
         self.note_untold(host, topic);

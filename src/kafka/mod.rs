@@ -34,6 +34,7 @@ mod end_txn;
 mod errors;
 #[cfg(test)]
 mod fairness_tests;
+mod fence;
 mod fetch;
 mod find_coordinator;
 mod form;
@@ -144,6 +145,8 @@ enum Closing {
     NotLoggedInAgain,
     /// Something of a transaction, from a client that was told its versions before there were any.
     OlderVersions,
+    /// This node lacks the current metadata, and cannot tell whether the client may do that.
+    Fenced,
 }
 
 impl ShardHost {
@@ -228,6 +231,9 @@ impl ShardHost {
         if is_over && !sasl::is_of_logins(header.api) {
             return Err(Closing::NotLoggedInAgain);
         }
+        if self.fence_kafka(now.mono, from, header.api)? {
+            return Ok(Flow::Wait);
+        }
         let (api, bytes, bytes_max) = (header.api, frame.len(), self.identity.frame_bytes_max);
         if api != Api::Produce && bytes > bytes_max as usize {
             return Err(Closing::TooLarge { api, bytes, bytes_max });
@@ -269,6 +275,7 @@ impl Closing {
             | Self::NotServed
             | Self::NotLoggedIn
             | Self::NotLoggedInAgain
+            | Self::Fenced
             | Self::OlderVersions => false,
         }
     }
@@ -283,6 +290,7 @@ impl fmt::Display for Closing {
             }
             Self::Malformed(error) => error.fmt(out),
             Self::OlderVersions => out.write_str("its client has to learn that there are transactions now"),
+            Self::Fenced => out.write_str("this node does not have the current metadata"),
             Self::NotServed => out.write_str("it asks for what is not advertised"),
             Self::NotLoggedIn => out.write_str("its client has not logged in"),
             Self::NotLoggedInAgain => out.write_str("its client has not logged in again in time"),

@@ -2,9 +2,10 @@
 
 use core::time::Duration;
 
+use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
 use ringmain_wal::state::ReplicaId;
-use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -25,7 +26,7 @@ use crate::cluster::Cluster;
 use crate::host::ShardHost;
 use crate::host::testing::TestNode;
 use crate::metadata::catalog::Change;
-use crate::peer::{Introduction, Links};
+use crate::peer::{Introduction, LinkEvent, Links, Loss, Peer};
 
 const ORDERS: TopicId = TopicId([1; 16]);
 const VERSION: i16 = 12;
@@ -35,11 +36,11 @@ fn client() -> Client {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     client.node = TestNode::new(1, |host| {
-        let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        // What it has to say to the other node is lost.
+        let cluster = Cluster::new(&this, [2, 3].map(NodeId).into_iter(), 1);
+        // What it has to say to the other nodes is lost.
         ShardHost { cluster: Some(cluster), ..host.linked(Links::new(this.clone(), Vec::new())) }
     });
-    let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
+    let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
     client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
     client.node.apply(&Change::CreateTopic {
         id: ORDERS,
@@ -56,6 +57,14 @@ fn hear(client: &mut Client, epoch: i32, leader: Option<u32>) {
     let (partition, leader) = (PartitionId::METADATA, leader.map(NodeId));
     let change = LeaderChange { partition, epoch: LeaderEpoch(epoch), leader };
     client.node.shard_mut(0).note_leaders(&[change]);
+}
+
+/// The node catches up with a controller, and then hears it no more.
+fn lose_controller(client: &mut Client) {
+    hear(client, 4, Some(2));
+    client.node.shard_mut(0).note_current();
+    client.node.pass(Duration::from_secs(1));
+    hear(client, 4, None);
 }
 
 fn named(name: &str) -> MetadataRequest<'_> {
@@ -102,9 +111,18 @@ fn a_node_that_starts_alone_gives_clients_no_id_of_a_topic_that_may_be_deleted()
     let by_id = MetadataRequest { topics: Some(vec![by_id]), ..Default::default() };
     assert_eq!(told(&mut client, &by_id), Some((ErrorCode::LeaderNotAvailable, ORDERS, None)));
 
-    client.node.pass(Duration::from_secs(6));
+    client.node.pass(Duration::from_secs(20));
+    assert_eq!(told(&mut client, &named("orders")), unknown, "the other nodes may be deciding");
+
+    let (now, peer) = (client.node.now.mono, Peer { node: NodeId(2), shard: ShardId(0) });
+    client.node.shard_mut(0).handle_link_event(
+        now,
+        LinkEvent::Lost { peer, loss: Loss::Refused },
+        &mut Vec::new(),
+    );
+    client.node.pass(Duration::from_secs(11));
     let by_name = Some((ErrorCode::None, NO_TOPIC, Some(1)));
-    assert_eq!(told(&mut client, &named("orders")), by_name, "nobody else is left who could tell");
+    assert_eq!(told(&mut client, &named("orders")), by_name, "node 3 decides nothing by itself");
 }
 
 #[test]
@@ -123,36 +141,36 @@ fn records_of_a_topic_that_may_be_deleted_are_not_read_again() {
         let listed: ListOffsetsResponse<'_> = answer.read();
         [fetched.responses[0].partitions[0].error_code, listed.topics[0].partitions[0].error_code]
     };
-    assert_eq!(codes(&mut client), [ErrorCode::NotLeaderOrFollower; 2]);
-    hear(&mut client, 4, Some(2));
-    client.node.shard_mut(0).note_current();
-    assert_eq!(codes(&mut client), [ErrorCode::None; 2]);
-    hear(&mut client, 4, None);
-    client.node.pass(Duration::from_secs(5));
-    assert_eq!(codes(&mut client), [ErrorCode::None; 2], "who reads already reads on");
+    lose_controller(&mut client);
+    client.node.pass(Duration::from_secs(1));
+    assert_eq!(codes(&mut client), [ErrorCode::None; 2], "the lease outlasts an election");
+    for _ in 0..3 {
+        client.node.pass(Duration::from_secs(5));
+        assert_eq!(
+            codes(&mut client),
+            [ErrorCode::NotLeaderOrFollower; 2],
+            "the silent nodes may be deciding"
+        );
+    }
 }
 
 #[test]
-fn a_node_that_lost_its_controller_goes_on_showing_topics_and_gives_no_ids_of_them() {
+fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     let mut client = client();
-    hear(&mut client, 4, Some(2));
-    client.node.shard_mut(0).note_current();
-    client.node.pass(Duration::from_secs(1));
-    hear(&mut client, 4, None);
+    lose_controller(&mut client);
     client.node.pass(Duration::from_secs(1));
     let known = Some((ErrorCode::None, ORDERS, Some(1)));
     assert_eq!(told(&mut client, &named("orders")), known, "another controller is being elected");
 
     client.node.pass(Duration::from_secs(2));
-    let unknown = Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, Some(-1)));
-    assert_eq!(told(&mut client, &named("orders")), unknown);
-    let all = MetadataRequest { topics: None, ..Default::default() };
-    assert_eq!(told(&mut client, &all), Some((ErrorCode::None, NO_TOPIC, Some(-1))));
+    assert_eq!(told(&mut client, &named("orders")), Some((ErrorCode::LeaderNotAvailable, NO_TOPIC, None)));
     let topics = vec![TopicRequest { name: "orders" }];
     let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
     let response: DescribeTopicPartitionsResponse<'_> = answer.read();
-    let topic = &response.topics[0];
-    assert_eq!((topic.error_code, topic.topic_id, topic.partitions.len()), (ErrorCode::None, NO_TOPIC, 1));
+    assert_eq!(response.topics[0].error_code, ErrorCode::LeaderNotAvailable);
+    let other = client.node.connect(0, Listener::Kafka);
+    client.send(other, VERSION, &MetadataRequest { topics: None, ..Default::default() });
+    assert!(client.node.is_closed(other), "its client gets the list from another node");
 
     // The other one is heard again, and has decided something meanwhile.
     hear(&mut client, 5, Some(2));

@@ -10,6 +10,7 @@ use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
+use super::auth::{AUTH_SETTINGS, AuthSettings};
 pub use super::change::{Change, UnreadableChange};
 use super::config::{SettingsInForce, TopicSettings};
 use super::controller::REPLICATION_FACTOR_DEFAULT;
@@ -141,6 +142,7 @@ pub struct Catalog {
     users: Users,
     permissions: Permissions,
     quotas: Quotas,
+    auth: AuthSettings,
     /// The highest of what was applied.
     level: Level,
 }
@@ -217,6 +219,11 @@ impl Catalog {
         &self.permissions
     }
 
+    /// Whether clients have to log in.
+    pub(crate) const fn auth(&self) -> &AuthSettings {
+        &self.auth
+    }
+
     /// Who may take how much.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
@@ -256,6 +263,7 @@ impl Catalog {
                 self.topics.insert(*id, topic);
                 self.place(*id, 0);
             }
+            Change::AlterTopic { id: AUTH_SETTINGS, configs } => self.auth = AuthSettings::of(configs),
             Change::AlterTopic { id, configs } => match self.topics.get_mut(id) {
                 Some(topic) => topic.configure(configs),
                 None => self.apply_availability(*id, configs),

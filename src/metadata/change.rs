@@ -10,6 +10,7 @@ use rkyv::rancor::Error as ArchiveError;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::auth::AUTH_SETTINGS;
 use super::config::has_empty_policy;
 use super::layout::LayoutChange;
 use super::layout::availability::UNAVAILABLE;
@@ -160,6 +161,8 @@ const KIND_QUOTA: u8 = 4;
 const KIND_LAYOUT: u8 = 5;
 /// The topic of transactional ids comes into being. It is said as in form 1, but so that releases without transactions do not read on.
 const KIND_TRANSACTIONS: u8 = 6;
+/// The `--auth` of each node. Encoded as in form 1, behind a kind that releases which would not enforce it refuse.
+const KIND_AUTH: u8 = 7;
 /// The nodes that new partitions avoid. Encoded as in form 1, behind a kind that releases which would not avoid them refuse.
 const KIND_UNAVAILABLE: u8 = 8;
 /// A topic with an empty `cleanup.policy`. Encoded as in form 1, behind a kind that releases which would delete its records refuse.
@@ -214,7 +217,7 @@ impl Change {
                 Level::SAFEGUARDS
             }
             Self::Layout(_) => Level::LAYOUT,
-            Self::AlterTopic { id: UNAVAILABLE, .. } => Level::SAFEGUARDS,
+            Self::AlterTopic { id: AUTH_SETTINGS | UNAVAILABLE, .. } => Level::SAFEGUARDS,
             Self::CreateTopic { name, .. } if name == TRANSACTIONS_TOPIC => Level::TRANSACTIONS,
             Self::CreateTopic { .. }
             | Self::AlterTopic { .. }
@@ -244,8 +247,11 @@ impl Change {
                 record(head, rkyv::to_bytes(&create))
             }
             Self::AlterTopic { id, configs } => {
-                let head: &[u8] =
-                    if id == UNAVAILABLE { &[FORM_KINDS, KIND_UNAVAILABLE, 1] } else { &[FORM_TOPICS] };
+                let head: &[u8] = match id {
+                    AUTH_SETTINGS => &[FORM_KINDS, KIND_AUTH, 1],
+                    UNAVAILABLE => &[FORM_KINDS, KIND_UNAVAILABLE, 1],
+                    _ => &[FORM_TOPICS],
+                };
                 record(head, rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }))
             }
             Self::AlterGroups { configs, level: Level::FIRST } => {
@@ -296,9 +302,12 @@ impl Change {
         let malformed = |_: ArchiveError| UnreadableChange::Malformed;
         match value {
             [FORM_TOPICS, body @ ..]
-            | [FORM_KINDS, KIND_TRANSACTIONS | KIND_UNAVAILABLE | KIND_EMPTY_POLICY, 1, body @ ..] => {
-                rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed)
-            }
+            | [
+                FORM_KINDS,
+                KIND_TRANSACTIONS | KIND_AUTH | KIND_UNAVAILABLE | KIND_EMPTY_POLICY,
+                1,
+                body @ ..,
+            ] => rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed),
             [FORM_MEMBERS, body @ ..] => {
                 rkyv::from_bytes::<MembersChange, _>(body).map(Self::from).map_err(malformed)
             }

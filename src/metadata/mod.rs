@@ -12,6 +12,7 @@ pub mod level;
 pub mod placement;
 
 pub(crate) mod adjusting;
+pub(crate) mod auth;
 pub(crate) mod change;
 pub(crate) mod group_settings;
 pub(crate) mod leaving;

@@ -9,6 +9,7 @@ use ringmain_wire::ids::{ShardId, TimestampMs};
 use super::catalog::Change;
 use super::controller::Decision;
 use crate::cluster::growth::GrowthPost;
+use crate::cluster::lease::LeaseStatus;
 use crate::cluster::relay::RelayPost;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
@@ -46,6 +47,8 @@ pub enum MetadataPost {
     Inherit,
     /// From shard 0: what was decided before the controller was heard has all been said.
     Current,
+    /// From shard 0: the metadata lease of this node, which covers the changes before this line.
+    Lease(LeaseStatus),
     /// About nodes that come and go, and partitions that move.
     Growth(GrowthPost),
     /// For other nodes, or from them.
@@ -97,6 +100,7 @@ impl ShardHost {
                 MetadataPost::SetBack => self.refuse_older_copy(),
                 MetadataPost::Inherit => self.inherit_partitions(),
                 MetadataPost::Current => self.note_current(),
+                MetadataPost::Lease(status) => self.handle_lease_status(status, effects),
                 MetadataPost::Growth(line) => self.handle_growth_post(now, from, line, effects),
                 MetadataPost::Relay(line) => self.handle_relay_post(now, line),
                 MetadataPost::RoomGivenUp => self.store.note_room_given_up(now),

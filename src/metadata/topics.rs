@@ -71,7 +71,7 @@ impl ShardHost {
                 deciding.decided.push(Err(refusal));
                 continue;
             }
-            deciding.in_hand = (!self.judge().is_without_logins()).then(|| command.words());
+            deciding.in_hand = self.audits_changes().then(|| command.words());
             let number = self.requests.insert(Waiting::Decisions(deciding));
             self.send_command(number, command, effects);
             return;
@@ -163,7 +163,7 @@ impl ShardHost {
                 let change = controller.handle_logged(usize::from(shards));
                 // What a controller before this one has logged comes first.
                 self.apply_metadata(logged.base_offset, effects);
-                self.note_applied(logged.base_offset.plus(1));
+                self.note_applied(&change, logged.base_offset.plus(1));
                 self.apply(&change, effects);
                 for shard in 1..shards {
                     let line = MetadataPost::Apply { change: change.clone() };
@@ -259,7 +259,11 @@ impl ShardHost {
         }
     }
 
-    fn finish_change(&mut self, effects: &mut Effects<Mail>) {
+    /// On shard 0: responds to the change in hand, once every shard has applied it and no node can serve from before it.
+    pub(crate) fn finish_change(&mut self, effects: &mut Effects<Mail>) {
+        if self.awaits_leases() {
+            return;
+        }
         let finished = self.controller.as_mut().and_then(Controller::finish_change);
         if let Some((origin, decision)) = finished {
             self.tell_decision(origin, decision, effects);

@@ -72,19 +72,25 @@ impl Told {
     /// The next topic; none behind the last.
     fn next(&mut self, host: &ShardHost) -> Option<Next> {
         let Self { from, left, .. } = self;
+        let is_fenced = host.is_fenced() && !from.is_node_itself;
         match left {
             Left::All(walk) => {
                 let topic = walk.next(&host.catalog)?;
-                let is_told = !topic.is_internal() && host.judge().shows(from, Resource::topic(&topic.name));
+                let is_told = !is_fenced
+                    && !topic.is_internal()
+                    && host.judge().shows(from, Resource::topic(&topic.name));
                 Some(if is_told { Next::Topic(host.topic_metadata(topic)) } else { Next::Hidden })
             }
             Left::These(names) => {
                 let name = names.pop_first()?;
-                if !host.permits(from, &Api::Metadata, Operation::Describe, Resource::topic(&name)) {
-                    let error = code_of(Reason::NotPermitted).number();
+                if is_fenced
+                    || !host.permits(from, &Api::Metadata, Operation::Describe, Resource::topic(&name))
+                {
+                    let error =
+                        code_of(if is_fenced { Reason::NotLeader } else { Reason::NotPermitted }).number();
                     return Some(Next::Topic(TopicMetadata { error, name, ..Default::default() }));
                 }
-                Some(Next::Topic(match host.topic_named(&name) {
+                Some(Next::Topic(match host.topic_named_for(from, &name) {
                     Some(topic) => host.topic_metadata(topic),
                     None => {
                         let error = code_of(host.why_unknown()).number();

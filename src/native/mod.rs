@@ -2,6 +2,7 @@
 //! together; their messages are in [`ringmain_wire::native`].
 
 mod errors;
+mod fence;
 mod fetch;
 mod groups;
 mod hello;
@@ -154,7 +155,7 @@ impl ShardHost {
             return Flow::Next;
         }
         if let Some(api) = api
-            && !self.may_ask(from, frame, api)
+            && (self.fence_native(now.mono, from, frame, api) || !self.may_ask(from, frame, api))
         {
             return Flow::Next;
         }

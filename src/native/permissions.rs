@@ -124,6 +124,9 @@ impl ShardHost {
         operation: Operation,
         partition: PartitionId,
     ) -> Option<PartError> {
+        if self.withholds_records(from) {
+            return Some(Reason::NotLeader.into());
+        }
         if self.judge().is_open() {
             return None;
         }

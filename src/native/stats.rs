@@ -93,7 +93,7 @@ impl ShardHost {
         if !self.may(from, frame, Operation::Describe, Resource::topic(&name)) {
             return Flow::Next;
         }
-        let Some(topic) = self.topic_named(&name).map(|topic| topic.id) else {
+        let Some(topic) = self.topic_named_for(from, &name).map(|topic| topic.id) else {
             let Refusal { reason, message } = self.refuse_unknown_topic(&name);
             self.refuse(from, frame.header.api, frame.header.correlation, code_of(reason), &message);
             return Flow::Next;

@@ -251,6 +251,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::Cluster;
+    use crate::cluster::testing::grant_lease;
     use crate::host::testing::TestNode;
     use crate::metadata::catalog::Change;
     use crate::peer::Introduction;
@@ -357,6 +358,7 @@ mod tests {
             replication_factor: 1,
             configs: Vec::new(),
         });
+        grant_lease(node.shard_mut(0));
         assert_eq!(
             told(&mut node),
             listed,

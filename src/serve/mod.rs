@@ -356,6 +356,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             encryption: encryption.clone(),
             logins: logins::of_shard(setup.logins, &voucher)?
                 .with_certificates(user_rules.clone())
+                .with_bypass(setup.bypasses_auth)
                 .with_lifetime(setup.login_lifetime),
             certificate: tls.as_ref().map(|tls| tls.standing()),
             keeps_room: reserves.is_some(),
@@ -423,7 +424,6 @@ impl Node {
                 connections_max: descriptors::http_connections_max(),
                 ports: self.addresses.client_ports(),
                 tls: self.tls.clone(),
-                logins: setup.logins,
                 user_rules: logins::user_rules(setup, self.tls.as_deref()),
                 voucher: self.voucher.clone(),
             };

@@ -30,6 +30,7 @@ pub struct Setup {
     pub(super) driver: Option<Driver>,
     pub(super) tls: Option<TlsSettings>,
     pub(super) logins: Demand,
+    pub(super) bypasses_auth: bool,
     /// After this time Kafka clients have to log in again.
     pub(super) login_lifetime: Option<Duration>,
     /// Who clients are by their certificates; who those name, without it.
@@ -102,6 +103,7 @@ impl Setup {
             driver: None,
             tls: None,
             logins: Demand::Off,
+            bypasses_auth: false,
             login_lifetime: None,
             user_rules: None,
             kafka_tls: None,
@@ -263,6 +265,12 @@ impl Setup {
     #[must_use]
     pub fn with_logins(self, logins: Demand) -> Self {
         Self { logins, ..self }
+    }
+
+    /// With `--auth-bypass` set to `bypasses_auth`. The caller has checked that clients can connect on loopback only.
+    #[must_use]
+    pub(crate) fn with_auth_bypass(self, bypasses_auth: bool) -> Self {
+        Self { bypasses_auth, ..self }
     }
 
     /// The same; Kafka clients have to log in again after this time, if there is one. Some try all the time where it is shorter than a

@@ -8,15 +8,21 @@ use super::checked;
 use crate::access::certificates::UserRules;
 use crate::access::login::Demand;
 use crate::cli::config::Values;
+use crate::cli::config::addresses::parse_address_or_off;
 use crate::cli::config::keys::{find, parse_demand};
 use crate::cli::config::periods::parse_lifetime;
 use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArguments {
-    /// Whether clients can log in, or have to before they are served anything [default: off].
+    /// Whether clients can log in, or have to before they are served anything; a cluster enforces the strictest mode of its nodes
+    /// [default: off].
     #[arg(long, value_name = "off|optional|required", value_parser = checked("listen.auth"))]
     auth: Option<String>,
+    /// Serve clients without logins and permissions, whatever the cluster requires: the way back for a locked-out operator. All client
+    /// ports have to be on loopback.
+    #[arg(long)]
+    auth_bypass: bool,
     /// After what time Kafka clients have to log in again, a minute or more [default: off].
     #[arg(long, value_name = "TIME|off", value_parser = checked("listen.login_lifetime"))]
     login_lifetime: Option<String>,
@@ -39,6 +45,33 @@ impl LoginArguments {
         let lifetime = lifetime(values)?;
         Ok(self.login_seconds.map(Duration::from_secs).or(lifetime))
     }
+
+    /// Whether this node ignores logins and permissions. It is a flag and no setting, so that no file or variable leaves it on.
+    ///
+    /// # Errors
+    /// When clients could connect from other hosts.
+    pub(super) fn bypass(&self, values: &Values) -> Result<bool, Failure> {
+        if self.auth_bypass {
+            check_loopback(values)?;
+        }
+        Ok(self.auth_bypass)
+    }
+}
+
+fn check_loopback(values: &Values) -> Result<(), Failure> {
+    for name in ["listen.native", "listen.kafka", "listen.kafka_tls", "listen.http"] {
+        let address =
+            values.text(name).map(|_| values.get(name, parse_address_or_off)).transpose()?.flatten();
+        if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
+            let spoken = values.spoken(name);
+            let words =
+                format!("--auth-bypass with {spoken} {address}: other hosts would be served without a login");
+            return Err(
+                Failure::usage(words).hint(format!("use 127.0.0.1:{} for this start", address.port()))
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Who clients are by their certificates.
@@ -87,6 +120,18 @@ fn check_demand(values: &Values, name: &str) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn logins_are_bypassed_on_loopback_only() {
+        let check = |flags: &[(&'static str, &str)]| {
+            let flags = flags.iter().map(|&(name, text)| (name, text.to_owned())).collect();
+            check_loopback(&Values::resolve(&flags, std::iter::empty(), None).unwrap())
+        };
+        assert_eq!(check(&[("listen.kafka", "off"), ("listen.rpc", "0.0.0.0:33092")]), Ok(()));
+        for name in ["listen.native", "listen.kafka", "listen.kafka_tls", "listen.http"] {
+            assert!(check(&[(name, "0.0.0.0:7000")]).is_err(), "{name}");
+        }
+    }
 
     #[test]
     fn what_says_who_clients_are_needs_clients_who_say_it() {

@@ -21,6 +21,7 @@ use ringmain_wire::native::messages::HelloRequest;
 use super::SeatId;
 use super::seat::Seat;
 use crate::cluster::Cluster;
+use crate::cluster::testing::grant_lease;
 use crate::groups::record::{Generation, Record};
 use crate::groups::{AppendNumber, Committed, OFFSETS_TOPIC};
 use crate::host::{ShardHost, testing};
@@ -246,6 +247,7 @@ fn a_commit_that_lay_here_while_its_node_stood_still_takes_no_group_back() {
     });
     node.apply(&create(1, OFFSETS_TOPIC));
     node.apply(&create(2, "orders"));
+    grant_lease(node.shard_mut(0));
     let connection = node.connect(0, Listener::Native);
     let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
     let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };

@@ -104,7 +104,7 @@ impl PendingChange {
         from: &Requester,
         describe: impl FnOnce() -> Option<Description>,
     ) -> Self {
-        if host.judge().is_without_logins() || from.is_node_itself {
+        if !host.audits_changes() || from.is_node_itself {
             return Self(None);
         }
         Self(describe().map(|description| {

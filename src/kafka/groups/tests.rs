@@ -20,6 +20,7 @@ use ringmain_wire::kafka::offset_fetch::{
 };
 
 use crate::cluster::Cluster;
+use crate::cluster::testing::grant_lease;
 use crate::groups::OFFSETS_TOPIC;
 use crate::host::ShardHost;
 use crate::host::testing::TestNode;
@@ -210,6 +211,7 @@ fn a_node_that_has_not_heard_of_its_cluster_does_not_say_that_nothing_was_commit
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         ShardHost { cluster: Some(cluster), ..host }
     });
+    grant_lease(client.node.shard_mut(0));
     let fetch = |client: &mut Client| {
         let group = OffsetFetchRequestGroup { group_id: "billing", topics: None, ..Default::default() };
         let answer = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
@@ -231,6 +233,7 @@ fn a_consumer_is_not_told_that_there_is_no_topic_of_which_its_coordinator_has_ye
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         ShardHost { cluster: Some(cluster), ..host }
     });
+    grant_lease(client.node.shard_mut(0));
     let create = |id, name: &str| Change::CreateTopic {
         id: TopicId([id; 16]),
         name: name.to_owned(),

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests, which end where something is missing")]
 
 mod cluster;
+mod cluster_logins;
 mod encryption;
 mod generator;
 mod groups;

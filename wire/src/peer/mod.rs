@@ -31,6 +31,7 @@ mod greeting;
 mod growth;
 mod identity;
 mod inquiry;
+mod lease;
 mod progress;
 mod requests;
 mod transactions;
@@ -46,6 +47,7 @@ pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
 pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas, SyncReport};
+pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
@@ -207,6 +209,12 @@ pub enum Kind {
     Identify = KINDS_FROM + 45,
     /// Its response: [`Identity`].
     Identity = KINDS_FROM + 46,
+    /// Requests a lease on the metadata: [`LeaseRequest`].
+    LeaseRequest = KINDS_FROM + 47,
+    /// Grants it: [`LeaseGrant`].
+    LeaseGrant = KINDS_FROM + 48,
+    /// The login mode that the sender was started with: [`AuthMode`].
+    AuthMode = KINDS_FROM + 49,
 }
 
 impl Kind {
@@ -259,6 +267,9 @@ impl Kind {
         Self::SyncReport,
         Self::Identify,
         Self::Identity,
+        Self::LeaseRequest,
+        Self::LeaseGrant,
+        Self::AuthMode,
     ];
 
     /// The wire form.
@@ -310,7 +321,9 @@ impl Kind {
             Self::DecideQuota => QUOTAS_VERSION,
             Self::AskHeat | Self::HeatTold => HEAT_VERSION,
             Self::PaceTold => PACE_VERSION,
-            Self::Identify | Self::Identity => SAFEGUARDS_VERSION,
+            Self::Identify | Self::Identity | Self::LeaseRequest | Self::LeaseGrant | Self::AuthMode => {
+                SAFEGUARDS_VERSION
+            }
             Self::SyncReport => SAFEGUARDS_VERSION,
             Self::Apply
             | Self::Admitted

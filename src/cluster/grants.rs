@@ -1,0 +1,182 @@
+//! Grants [metadata leases](super::lease), and holds back the acknowledgement of a revocation while a node may have a lease without it.
+//!
+//! Lives on shard 0. The controller grants a request once a majority has confirmed that it still leads. Any other node passes on the rest
+//! of its own lease, but only to a node whose progress a controller has confirmed: so the controller always knows who may hold one.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
+
+use super::certainty::{Released, Uncertain};
+use super::lease::{LEASE, first_shard};
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::metadata::auth::AUTH_SETTINGS;
+use crate::metadata::catalog::Change;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// After this time every lease has ended, even on a clock that runs a tenth slower.
+const EXPIRED_AFTER: Duration = LEASE.saturating_add(Duration::from_millis(300));
+
+/// Requests for leases, and what the controller knows of their holders.
+#[derive(Debug, Default)]
+pub(super) struct Grants {
+    /// Every revocation that this node has applied lies below this offset of the metadata log.
+    pub(super) revoked: Offset,
+    /// The newest request of each node in this turn.
+    requests: BTreeMap<NodeId, LeaseRequest>,
+    /// Requests that wait until a majority confirms the controller.
+    unconfirmed: Uncertain<(NodeId, LeaseRequest)>,
+    /// How far each node has applied the metadata log, by its requests to this controller.
+    applied: BTreeMap<NodeId, Offset>,
+    /// A node that has applied less than this holds no lease: the controller has waited for it once, and need not again.
+    expired: Offset,
+    /// The end of the revocation that is not acknowledged yet, and when all leases from before it have ended.
+    unacknowledged: Option<(Offset, Mono)>,
+}
+
+impl Grants {
+    pub(super) fn handle_request(&mut self, from: NodeId, request: LeaseRequest) {
+        self.requests.insert(from, request);
+    }
+
+    /// Whether a node may hold a lease although it has not applied the metadata log up to `end`.
+    fn may_lack(&self, node: NodeId, end: Offset) -> bool {
+        (self.expired..end).contains(&self.applied.get(&node).copied().unwrap_or_default())
+    }
+}
+
+/// Whether a node that lacks this change would serve a deleted topic, or a client who has lost a right.
+pub(super) fn is_revocation(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::DeleteTopic { .. }
+            | Change::SetUser { .. }
+            | Change::AlterAcls(_)
+            | Change::AlterTopic { id: AUTH_SETTINGS, .. }
+    )
+}
+
+impl ShardHost {
+    /// Another node requests a lease.
+    pub(super) fn handle_lease_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        if let (Some(cluster), Ok(request)) = (&mut self.cluster, frame::decode(frame.body)) {
+            cluster.grants.handle_request(from.node, request);
+        }
+    }
+
+    /// This node's controller has committed a change that ends at `end`, and applies it itself.
+    pub(crate) fn note_applied(&mut self, change: &Change, end: Offset) {
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.applied = cluster.applied.max(end);
+        if is_revocation(change) {
+            cluster.grants.revoked = cluster.grants.revoked.max(end);
+            cluster.grants.unacknowledged = Some((end, cluster.now + EXPIRED_AFTER));
+        }
+    }
+
+    /// Whether the controller's current change must not be acknowledged yet.
+    pub(crate) fn awaits_leases(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.grants.unacknowledged.is_some())
+    }
+
+    /// Responds to requests, and acknowledges a revocation when its time has come. All committed metadata has been applied.
+    pub(super) fn poll_grants(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let leads = cluster.replicas.leads(PartitionId::METADATA);
+        if !leads {
+            cluster.grants.applied.clear();
+            cluster.grants.expired = Offset::ZERO;
+        }
+        let requests = core::mem::take(&mut cluster.grants.requests);
+        if leads {
+            self.grant_as_controller(now, requests);
+        } else {
+            self.pass_lease_on(requests);
+        }
+        self.acknowledge_revocation(now, effects);
+    }
+
+    fn grant_as_controller(&mut self, now: Mono, requests: BTreeMap<NodeId, LeaseRequest>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let mut unconfirmed = core::mem::take(&mut cluster.grants.unconfirmed);
+        let mut released = unconfirmed.release(now, Some(cluster), &self.store, false);
+        for (node, request) in requests {
+            let applied = cluster.grants.applied.entry(node).or_default();
+            *applied = request.applied.max(*applied);
+            let held = (node, request);
+            released.extend(unconfirmed.hold(now, Some(cluster), &self.store, PartitionId::METADATA, held));
+        }
+        cluster.grants.unconfirmed = unconfirmed;
+        let revoked = cluster.grants.revoked;
+        for Released { answer: (node, request), holds } in released {
+            if holds && request.applied >= revoked {
+                self.grant(node, request, LEASE, true);
+            }
+        }
+    }
+
+    fn pass_lease_on(&mut self, requests: BTreeMap<NodeId, LeaseRequest>) {
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.is_given_up) else { return };
+        let (Some(remaining), revoked) = (cluster.lease.remaining(), cluster.grants.revoked) else { return };
+        for (node, request) in requests {
+            if request.confirmed >= Some(revoked) {
+                self.grant(node, request, remaining, false);
+            }
+        }
+    }
+
+    fn grant(&mut self, node: NodeId, request: LeaseRequest, valid: Duration, is_from_controller: bool) {
+        let valid_ms = u32::try_from(valid.min(LEASE).as_millis()).expect("a lease lasts seconds");
+        let grant = LeaseGrant { request, valid_ms, is_from_controller };
+        if node == self.identity.node {
+            self.accept_grant(grant);
+        } else if let Some(links) = &mut self.links {
+            // The node sends another request soon.
+            let _ = links.send(first_shard(node), encode(Kind::LeaseGrant, &grant, []));
+        }
+    }
+
+    fn acknowledge_revocation(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(grants) = self.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
+        let Some((end, expired_at)) = grants.unacknowledged else { return };
+        // Older releases hold no leases, and never report what they have applied. Version 0 is that of a node not heard yet.
+        let version = |node| self.links.as_ref().map_or(0, |links| links.version(node));
+        let takes_leases =
+            |node| node != self.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node));
+        let mut members = self.catalog.members().iter().map(|member| member.node);
+        if now >= expired_at {
+            grants.expired = end;
+        } else if members.any(|node| takes_leases(node) && grants.may_lack(node, end)) {
+            return;
+        }
+        grants.unacknowledged = None;
+        self.finish_change(effects);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_has_missed_a_revocation_is_waited_for_once() {
+        let mut grants = Grants::default();
+        grants.applied.extend([(NodeId(2), Offset(5)), (NodeId(3), Offset(4))]);
+        let lacking = |grants: &Grants, end| [2, 3, 4].map(|node| grants.may_lack(NodeId(node), Offset(end)));
+        assert_eq!(
+            lacking(&grants, 5),
+            [false, true, true],
+            "node 4 may have a lease of an earlier controller"
+        );
+        grants.expired = Offset(5);
+        assert_eq!(lacking(&grants, 6), [true, false, false]);
+        grants.applied.insert(NodeId(3), Offset(5));
+        assert_eq!(lacking(&grants, 6), [true, true, false], "node 3 is back");
+    }
+}

@@ -1,0 +1,31 @@
+//! Kafka requests on a [fenced](crate::cluster::fence) node.
+//!
+//! Kafka has no error that every client retries for every API, and clients give up for good after a failed login or a denied request.
+//! All of them reconnect after a closed connection, to this broker or another. So a request waits while the node is likely to catch up,
+//! and otherwise its connection is closed.
+
+use ringmain_shard::time::Mono;
+use ringmain_wire::kafka::Api;
+
+use super::Closing;
+use crate::host::ShardHost;
+use crate::host::requester::Requester;
+
+impl ShardHost {
+    /// Whether a request has to wait for this node's metadata.
+    ///
+    /// # Errors
+    /// When waiting is of no use.
+    pub(super) fn fence_kafka(&mut self, now: Mono, from: &Requester, api: Api) -> Result<bool, Closing> {
+        self.note_request_time(now);
+        // These send a client on to other brokers. Without a lease they create no topic, and name none that may be deleted.
+        let is_about_brokers = matches!(api, Api::Metadata | Api::DescribeCluster | Api::DescribeQuorum);
+        if !self.is_fenced()
+            || api == Api::ApiVersions
+            || is_about_brokers && self.judge().is_without_logins()
+        {
+            return Ok(false);
+        }
+        self.must_wait_for_names(now, from.connection).then_some(true).ok_or(Closing::Fenced)
+    }
+}

@@ -1,0 +1,100 @@
+//! The `--auth` setting of each node, as the metadata log records it. The strictest one is the login mode of the whole cluster.
+
+use std::collections::BTreeMap;
+
+use ringmain_wire::ids::{NodeId, TopicId};
+use ringmain_wire::native::messages::ConfigEntry;
+
+use super::catalog::Change;
+use crate::access::login::Demand;
+
+/// The reserved id under which the settings are a [`Change::AlterTopic`]: that enum is public, and cannot gain a variant.
+pub(crate) const AUTH_SETTINGS: TopicId = TopicId([0xfb; 16]);
+
+/// The nodes whose setting is not `off`. A cluster without logins has none, and so never writes the record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AuthSettings(BTreeMap<NodeId, Demand>);
+
+impl AuthSettings {
+    /// Reads a record. A mode that this release does not know counts as the strictest.
+    pub(super) fn of(configs: &[ConfigEntry]) -> Self {
+        let setting = |ConfigEntry { key, value }: &ConfigEntry| {
+            let demand = if value == Demand::Optional.name() { Demand::Optional } else { Demand::Required };
+            Some((NodeId(key.parse().ok()?), demand))
+        };
+        Self(configs.iter().filter_map(setting).collect())
+    }
+
+    /// The record that replaces all settings with these.
+    pub(crate) fn change(&self) -> Change {
+        let entry = |(node, demand): (&NodeId, &Demand)| ConfigEntry {
+            key: node.to_string(),
+            value: demand.name().to_owned(),
+        };
+        Change::AlterTopic { id: AUTH_SETTINGS, configs: self.0.iter().map(entry).collect() }
+    }
+
+    /// The login mode of the cluster.
+    pub(crate) fn demand(&self) -> Demand {
+        self.0.values().copied().max().unwrap_or_default()
+    }
+
+    /// The nodes that the login mode of the cluster comes from.
+    pub(crate) fn strictest(&self) -> impl Iterator<Item = NodeId> {
+        let demand = self.demand();
+        self.0.iter().filter(move |(_, own)| **own == demand).map(|(&node, _)| node)
+    }
+
+    /// The settings as they should be, given the `members` and the setting that each has `reported`, if it has.
+    ///
+    /// A node that has left keeps its entry until a member is as strict: taking a node out never opens the cluster.
+    pub(crate) fn updated(&self, members: &[NodeId], reported: impl Fn(NodeId) -> Option<Demand>) -> Self {
+        let setting = |&node: &NodeId| Some((node, reported(node).or_else(|| self.0.get(&node).copied())?));
+        let mut updated =
+            Self(members.iter().filter_map(setting).filter(|(_, demand)| *demand != Demand::Off).collect());
+        let among_members = updated.demand();
+        let departed =
+            self.0.iter().filter(|(node, demand)| !members.contains(node) && **demand > among_members);
+        updated.0.extend(departed);
+        updated
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Demand::{Off, Optional, Required};
+
+    use super::*;
+    use crate::metadata::catalog::Catalog;
+    use crate::metadata::level::Level;
+
+    /// Members report their settings, and the record goes through the log.
+    fn report(catalog: &mut Catalog, members: &[(u32, Option<Demand>)]) -> Demand {
+        let nodes: Vec<NodeId> = members.iter().map(|&(node, _)| NodeId(node)).collect();
+        let reported = |node: NodeId| members.iter().find(|(member, _)| *member == node.get())?.1;
+        let change = catalog.auth().updated(&nodes, reported).change();
+        catalog.apply(&Change::decode(&change.encode()).unwrap());
+        catalog.auth().demand()
+    }
+
+    #[test]
+    fn the_first_node_turns_logins_on_and_the_last_one_turns_them_off() {
+        let catalog = &mut Catalog::default();
+        assert_eq!(report(catalog, &[(1, Some(Optional)), (2, Some(Off))]), Optional);
+        assert_eq!(catalog.level(), Level::SAFEGUARDS);
+        assert_eq!(report(catalog, &[(1, Some(Required)), (2, Some(Required))]), Required);
+        assert_eq!(report(catalog, &[(1, Some(Off)), (2, None)]), Required, "node 2 is down");
+        assert_eq!(report(catalog, &[(1, Some(Off)), (2, Some(Off))]), Off);
+        assert_eq!(*catalog.auth(), AuthSettings::default());
+    }
+
+    #[test]
+    fn taking_the_last_strict_node_out_does_not_open_the_cluster() {
+        let catalog = &mut Catalog::default();
+        report(catalog, &[(1, Some(Required)), (2, Some(Off))]);
+        assert_eq!(report(catalog, &[(2, Some(Optional))]), Required);
+        assert_eq!(catalog.auth().strictest().collect::<Vec<_>>(), [NodeId(1)]);
+        report(catalog, &[(2, Some(Required))]);
+        assert_eq!(report(catalog, &[(2, Some(Off))]), Off);
+    }
+}

@@ -1,0 +1,38 @@
+//! Leases on the metadata, and the login mode that each node was started with. Sent between first shards.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::ids::Offset;
+
+/// Body of [`Kind::LeaseRequest`](super::Kind::LeaseRequest). A sender that lacks a revocation gets no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LeaseRequest {
+    /// Identifies the sender's process, whose clock `sent_ns` was read from.
+    pub start: u64,
+    /// The sender's monotonic time.
+    pub sent_ns: u64,
+    /// The sender has applied the metadata log below this offset.
+    pub applied: Offset,
+    /// The highest `applied` that a controller has confirmed to the sender.
+    pub confirmed: Option<Offset>,
+}
+
+/// Body of [`Kind::LeaseGrant`](super::Kind::LeaseGrant).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LeaseGrant {
+    /// The request that is granted.
+    pub request: LeaseRequest,
+    /// The lease ends this many milliseconds after the request was sent.
+    pub valid_ms: u32,
+    /// The controller has granted it, not a node that passes on the rest of its own lease.
+    pub is_from_controller: bool,
+}
+
+/// Body of [`Kind::AuthMode`](super::Kind::AuthMode).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct AuthMode {
+    /// The sender's `--auth`: 0 is off, 1 optional, and anything higher required.
+    pub demand: u8,
+    /// The sender runs with `--auth-bypass`.
+    pub is_bypassed: bool,
+}
