@@ -17,6 +17,7 @@ use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest, TIMESTAMP
 use super::joining::APPLICANTS;
 use super::node::WALL_BEGINS;
 use super::plan::Fault;
+use super::probes::is_probe;
 use super::topics::{OPERATOR, partition_of, place_of};
 use super::transactions::is_call;
 use super::wires::{Dial, Who, find};
@@ -416,6 +417,9 @@ impl World {
     }
 
     pub(super) fn client_connected(&mut self, index: usize, name: ConnectionId, wire: u64) {
+        if is_probe(name) {
+            return self.probe_connected(name, wire);
+        }
         if is_call(name) {
             return self.call_connected(name, wire);
         }
@@ -429,6 +433,9 @@ impl World {
     }
 
     pub(super) fn client_refused(&mut self, index: usize, name: ConnectionId) {
+        if is_probe(name) {
+            return self.probe_closed(name);
+        }
         if is_call(name) {
             return self.call_closed(name);
         }
@@ -441,6 +448,9 @@ impl World {
     }
 
     pub(super) fn client_sent(&mut self, index: usize, name: ConnectionId) {
+        if is_probe(name) {
+            return self.probe_sent(name);
+        }
         if is_call(name) {
             return self.call_sent(name);
         }
@@ -452,6 +462,9 @@ impl World {
     }
 
     pub(super) fn client_received(&mut self, index: usize, name: ConnectionId, bytes: &[u8]) {
+        if is_probe(name) {
+            return self.probe_received(name, bytes);
+        }
         if is_call(name) {
             return self.call_received(name, bytes);
         }
@@ -464,6 +477,9 @@ impl World {
     }
 
     pub(super) fn client_closed(&mut self, index: usize, name: ConnectionId) {
+        if is_probe(name) {
+            return self.probe_closed(name);
+        }
         if is_call(name) {
             return self.call_closed(name);
         }

@@ -27,11 +27,16 @@ impl World {
         let node = self.random.below(nodes as u64) as usize;
         let other = (node + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
         let time = self.random.between(20, 3_000) * MILLISECOND;
-        if !self.is_in_outage() && !self.is_deceived() && !self.awaits_refusal() {
+        if self.may_strike_now() {
             self.strike(fault, node, other, time);
         }
         let gap = self.random.between(50 * MILLISECOND, self.plan.fault_gap_max);
         self.after(gap, SimEvent::Fault);
+    }
+
+    /// Whether faults go on, and no earlier one needs quiet to be checked.
+    pub(super) fn may_strike_now(&self) -> bool {
+        self.is_active() && !self.is_in_outage() && !self.is_deceived() && !self.awaits_refusal()
     }
 
     /// Lets something go wrong with a node, or between it and another one, for a while.
@@ -84,6 +89,10 @@ impl World {
             Fault::FullDisk => self.nodes[node].trouble.full_until = until,
             Fault::FailingDisk => self.nodes[node].trouble.fails_until = until,
             Fault::FullLog => self.restart_with_full_log(node, other, time),
+            Fault::DeleteBehindCut => self.delete_behind_cut(node, other, time),
+            Fault::DeleteUserWhileAway => self.delete_user_while_away(node, other, time),
+            Fault::StartEmptyAndCutOff => self.start_empty_and_cut_off(node),
+            Fault::StartWithoutAuth => self.start_without_auth(node, time),
             Fault::JumpOfClock => {
                 self.nodes[node].wall_offset = self.random.below(7_200_000) as i64 - 3_600_000;
             }

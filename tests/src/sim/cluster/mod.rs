@@ -7,12 +7,15 @@
 //! commit while they do, and `voters` when those change; in the end `judge` compares their copies, and the [history](crate::history) is
 //! judged. In some runs `topics` come and go, and with `growth` nodes and copies do. With `transactions` there are clients that have
 //! such. `scenarios` are known ways in which others lost data; in one of them a `recovery` is needed. A `rush` makes a
-//! partition hot. In `identity` runs, addresses change and disks are copied.
+//! partition hot. In `identity` runs, addresses change and disks are copied. `probes` ask stale nodes for `deleted_topics`, and for
+//! `access` that the cluster has forbidden.
 
+mod access;
 mod agreement;
 mod arrival;
 mod clients;
 pub mod command;
+mod deleted_topics;
 mod encryption;
 mod faults;
 mod files;
@@ -25,6 +28,7 @@ mod node;
 mod older;
 mod outage;
 mod plan;
+mod probes;
 mod recovery;
 mod replacement;
 #[cfg(test)]
@@ -134,6 +138,8 @@ enum SimEvent {
     Outage,
     /// The next step of a `replacement`.
     Replacement,
+    /// A probe leaves or returns.
+    Probe(probes::Happening),
     /// The scenario goes on.
     Scene { number: usize },
     /// People look whether the cluster has recovered; then the scenario goes on.
@@ -194,6 +200,7 @@ struct World {
     topics: Vec<Fate>,
     changes: growth::Changes,
     transactions: transactions::Transactions,
+    probes: probes::Probes,
     history: History,
     agreement: Agreement,
     /// Partitions are asked where they end from then on.
@@ -227,6 +234,7 @@ struct World {
 pub fn run(seed: u64) -> ClusterOutcome {
     let mut world = World::new(seed, None);
     world.plan.draw_outage(&mut Random::new(seed, 0x0a7_0009));
+    world.plan.draw_stale_nodes(seed);
     world.plan.draw_full_log(seed);
     finish(world)
 }
@@ -236,6 +244,7 @@ pub fn run(seed: u64) -> ClusterOutcome {
 pub fn run_growing(seed: u64) -> ClusterOutcome {
     let mut world = World::of_kind(seed, None, true);
     world.plan.draw_outage(&mut Random::new(seed, 0x0a7_0009));
+    world.plan.draw_stale_nodes(seed);
     world.plan.draw_replacement(&mut Random::new(seed, 0x4e9_000a));
     finish(world)
 }
@@ -291,6 +300,7 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
     let often = Fault::ALL.iter().map(|fault| fault.name());
     let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
     let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
+    let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
     let consequences = [Met::Cut, Met::CutOfMany, Met::Anew, Met::LeaderWhileFilling].map(Met::name);
     let seldom = consequences.into_iter().chain([
         "node has stopped",
@@ -342,6 +352,7 @@ impl World {
             topics: Vec::new(),
             changes: growth::Changes::default(),
             transactions: transactions::Transactions::default(),
+            probes: probes::Probes::default(),
             history: History::default(),
             agreement: Agreement::default(),
             asks_from: u64::MAX,
@@ -385,6 +396,7 @@ impl World {
             self.after(2 * SECOND, SimEvent::Wish { client });
         }
         self.begin_transactions();
+        self.begin_access();
         if self.scenario.is_some() {
             self.after(QUIET, SimEvent::Scene { number: 0 });
         } else {
@@ -444,6 +456,7 @@ impl World {
             SimEvent::Apply { node } => self.ask_to_join(node),
             SimEvent::Change => self.change(),
             SimEvent::Transact(happening) => return self.transact(happening),
+            SimEvent::Probe(happening) => return self.handle_probe(happening),
             SimEvent::PutBack => self.put_back_if_noticed(),
             SimEvent::Scene { number } => self.play(number),
             SimEvent::Recover { scene } => return self.wait_for_recovery(scene),

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use ringmain_shard::store::UpkeepConfig;
 use ringmain_shard::store::settle::SettleConfig;
+use ringmain_wire::ids::NodeId;
 
 use super::NODES;
 use super::growth::Growth;
@@ -58,6 +59,14 @@ pub(super) enum Fault {
     FailingDisk,
     /// It and another node crash, and it restarts with a log that may be too small for what it finds there.
     FullLog,
+    /// A topic is deleted while it is cut off.
+    DeleteBehindCut,
+    /// A user is deleted while it is down or cut off.
+    DeleteUserWhileAway,
+    /// It comes back with an empty disk in a cluster with permissions, and is slow to reach the others.
+    StartEmptyAndCutOff,
+    /// It is started without `--auth` in a cluster with logins.
+    StartWithoutAuth,
     /// Its wall clock jumps.
     JumpOfClock,
     /// It comes back at another IP address. This and the next three are faults of `identity`.
@@ -121,6 +130,10 @@ impl Fault {
             Self::FullDisk => "disk full",
             Self::FailingDisk => "disk fails",
             Self::FullLog => "restart with a full log",
+            Self::DeleteBehindCut => "topic deleted behind a cut",
+            Self::DeleteUserWhileAway => "user deleted behind a node's back",
+            Self::StartEmptyAndCutOff => "empty node cut off",
+            Self::StartWithoutAuth => "node without --auth",
             Self::JumpOfClock => "clock jumps",
             Self::NewAddress => "address changes",
             Self::NewAddresses => "all addresses change",
@@ -173,6 +186,8 @@ pub(super) struct Plan {
     pub(super) growth: Option<Growth>,
     /// Nodes that only report their hot partitions, a bit for each.
     pub(super) tolerant: u8,
+    /// The node that is started without `--auth`, once that has happened.
+    pub(super) without_auth: Option<NodeId>,
     /// Clients have transactions.
     pub(super) transactions: Option<Habits>,
 }
@@ -215,6 +230,7 @@ impl Plan {
             topics_pass: topics.chance(300),
             growth: None,
             tolerant: 0,
+            without_auth: None,
             transactions: None,
         }
     }

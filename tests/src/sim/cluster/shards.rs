@@ -93,6 +93,7 @@ pub(super) fn make(
             .with_new_directory(flags.stops_if_claimed)
             .with_former_ends(former_ends.clone());
         let host = host.with_site(flags.host.clone(), None).with_loss_accepted(flags.accepts_loss);
+        let host = host.with_auth(plan.auth_of(node), &[seed as u8 ^ shard as u8; 32]);
         let host = if !has_peers && !is_copy { host.alone_for_now() } else { host };
         made.push(Shard::new(TlsHost::new(host, encryption::of(node, plan.encrypts)), shards));
     }
