@@ -72,12 +72,15 @@ impl ShardHost {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
             return self.transactions.answer(origin, Code::NotLeader);
         };
-        let (request, Errand { partition, mut question, batch, .. }) = (cluster.remote.next_number(), errand);
-        if let Question::About(_, wish @ Wish::AbortOnly(_)) = &mut question
-            && links.version(peer.node) < SAFEGUARDS_VERSION
+        let (request, Errand { partition, question, batch, .. }) = (cluster.remote.next_number(), errand);
+        if matches!(question, Question::About(_, Wish::AbortOnly(_)))
+            && (TRANSACTIONS_VERSION..SAFEGUARDS_VERSION).contains(&links.version(peer.node))
         {
-            // During a rolling upgrade: the coordinator can only abort whichever transaction is open.
-            *wish = Wish::Abort;
+            // During a rolling upgrade. The client then sends an abort without a target, once.
+            let problem = "the coordinator runs an older release, which cannot abort a named transaction";
+            return self
+                .transactions
+                .answer(origin, Answer::Refused(Code::InvalidRequest, Some(problem.to_owned())));
         }
         let frame = encode(Kind::AskTransaction, &AskTransaction { request, partition, question }, [batch]);
         if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {

@@ -51,8 +51,11 @@ impl Client {
         loop {
             match self.abort_once(id, Some(target)).await {
                 Ok(()) => return Ok(()),
-                // An older broker takes no target. Without one, a second attempt could abort the next transaction.
-                Err(ClientError::Refused { code: ErrorCode::MalformedRequest, .. }) => {
+                // An older broker or coordinator takes no target. Without one, a second attempt could abort the next transaction.
+                Err(
+                    ClientError::Refused { code: ErrorCode::MalformedRequest, .. }
+                    | ClientError::Transaction { code: TransactionErrorCode::InvalidRequest, .. },
+                ) => {
                     return self.abort_once(id, None).await;
                 }
                 Err(error) => attempts.after(error).await?,
