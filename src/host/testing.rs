@@ -167,6 +167,18 @@ impl TestNode {
         self.settle();
     }
 
+    /// It sends bytes and resets its connection before the shard's turn ends.
+    pub(crate) fn send_and_reset(&mut self, connection: ConnectionId, bytes: &[u8]) {
+        let shard = connection.generation as usize;
+        let mut effects = Vec::new();
+        let received = Event::Received { connection, data: Received::Lent(bytes) };
+        for event in [received, Event::Closed { connection, unsent: Vec::new() }] {
+            self.shards[shard].handle(self.now, event, &mut effects);
+        }
+        self.carry(shard, effects);
+        self.settle();
+    }
+
     /// Several clients send at once: all of that is there before anything comes of it.
     pub(crate) fn send_at_once(&mut self, sent: impl IntoIterator<Item = (ConnectionId, BytesMut)>) {
         self.queued.extend(sent.into_iter().map(|(connection, bytes)| QueuedEvent {

@@ -18,10 +18,11 @@ use super::revocation::revoke;
 use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::groups::Allowance;
 use crate::host::ShardHost;
-use crate::host::audit;
+use crate::host::audit::{Outcome, PendingChange};
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
+use crate::host::permissions::internal_topics::refuse_command;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
@@ -33,11 +34,13 @@ const DECISION_STEPS: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Deciding {
     reply: Reply,
+    /// Kept here, because the remaining commands are carried out even if the client disconnects.
+    from: Requester,
     left: VecDeque<Command>,
     /// In the order of the commands.
     decided: Vec<Decision>,
-    /// For the audit log, where that is kept: what is being decided on.
-    in_hand: Option<String>,
+    /// The audit line of the command that is being decided on.
+    change: PendingChange,
 }
 
 impl ShardHost {
@@ -61,17 +64,18 @@ impl ShardHost {
         }
         let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
-        self.go_on_deciding(Deciding { reply, left: commands, decided: Vec::new(), in_hand: None }, effects);
+        let (from, change) = (from.clone(), PendingChange::default());
+        self.go_on_deciding(Deciding { reply, from, left: commands, decided: Vec::new(), change }, effects);
         Flow::Next
     }
 
     fn go_on_deciding(&mut self, mut deciding: Deciding, effects: &mut Effects<Mail>) {
         while let Some(command) = deciding.left.pop_front() {
-            if let Some(refusal) = command.refuse_to_clients() {
+            if let Some(refusal) = refuse_command(self, &deciding.from, &command) {
                 deciding.decided.push(Err(refusal));
                 continue;
             }
-            deciding.in_hand = self.audits_changes().then(|| command.words());
+            deciding.change = PendingChange::begin(self, &deciding.from, || command.describe(&self.catalog));
             let number = self.requests.insert(Waiting::Decisions(deciding));
             self.send_command(number, command, effects);
             return;
@@ -88,11 +92,8 @@ impl ShardHost {
     ) {
         match self.requests.remove(number) {
             Some(Waiting::Decisions(mut deciding)) => {
-                if let (Some(words), Ok(_)) = (deciding.in_hand.take(), &decision)
-                    && let Some(from) = self.requester(deciding.reply.key.connection)
-                {
-                    audit::tell_changed(from, &words);
-                }
+                let outcome = Outcome::of(decision.as_ref().err().map(|refusal| refusal.reason));
+                self.audit.finish(core::mem::take(&mut deciding.change), outcome);
                 deciding.decided.push(decision);
                 // The answer that brought the decision has made room for asking again.
                 self.go_on_deciding(deciding, effects);

@@ -13,11 +13,11 @@ use ringmain_wire::native::groups::{
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::leaders::LeadersResponse;
 use ringmain_wire::native::messages::{
-    AddPartitionsRequest, AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest,
-    ErrorBody, FetchPart, FetchRequest, FetchResponse, InitProducerRequest, ListOffsetsPart,
-    ListOffsetsRequest, ListOffsetsResponse, ListTopicsRequest, ListTopicsResponse, MetadataRequest,
-    MetadataResponse, ProducePart, ProduceRequest, ProduceResponse, StatsRequest, TIMESTAMP_END,
-    TopicSizesResponse,
+    AddPartitionsRequest, AlterTopicRequest, ConfigEntry, CreateTopicRequest, DeleteTopicRequest,
+    DescribeTopicRequest, ErrorBody, FetchPart, FetchRequest, FetchResponse, InitProducerRequest,
+    ListOffsetsPart, ListOffsetsRequest, ListOffsetsResponse, ListTopicsRequest, ListTopicsResponse,
+    MetadataRequest, MetadataResponse, ProducePart, ProduceRequest, ProduceResponse, StatsRequest,
+    TIMESTAMP_END, TopicDescription, TopicSizesResponse,
 };
 use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::transactions::{
@@ -31,8 +31,11 @@ use crate::access::login::{Demand, Logins};
 use crate::access::permissions::Acl;
 use crate::access::permissions::{ANONYMOUS, USER};
 use crate::access::users::{Secret, User};
+use crate::access::vouching::KEYS_TOPIC;
+use crate::groups::OFFSETS_TOPIC;
 use crate::host::testing::{TestNode, request};
 use crate::metadata::catalog::Change;
+use crate::transactions::TRANSACTIONS_TOPIC;
 
 const TOPIC: TopicId = TopicId([1; 16]);
 
@@ -368,4 +371,71 @@ fn who_may_do_everything_needs_no_permission() {
         let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
         assert_eq!(answer.header.error == 0, name == "root", "{name}");
     }
+}
+
+/// A node with the broker's own topics. The group `billing` has a setting.
+fn node_with_internal_topics() -> TestNode {
+    let mut node = node(false);
+    for (name, id) in [(OFFSETS_TOPIC, 3), (TRANSACTIONS_TOPIC, 4), (KEYS_TOPIC, 5)] {
+        let key = if name == OFFSETS_TOPIC { GROUP_KEY } else { "retention.ms" };
+        let configs = vec![ConfigEntry { key: key.to_owned(), value: "50000".to_owned() }];
+        let (id, name) = (TopicId([id; 16]), name.to_owned());
+        node.apply(&Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs });
+    }
+    node
+}
+
+const GROUP_KEY: &str = "consumer.session.timeout.ms:billing";
+
+/// The keys of the settings in the response to a request about a topic.
+fn shown_settings(node: &mut TestNode, request: &[u8]) -> Vec<String> {
+    let connection = greet(node);
+    node.send(connection, request);
+    let sent = node.take_sent(connection);
+    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    assert_eq!(answer.header.error, 0);
+    body::<TopicDescription>(&answer).configs.into_iter().map(|entry| entry.key).collect()
+}
+
+#[test]
+fn no_wildcard_opens_an_internal_topic_and_no_acl_the_idempotency_keys() {
+    let mut node = node_with_internal_topics();
+    permit(&mut node, Operation::All, Resource::topic("*"));
+    for (name, is_ever_readable) in [(OFFSETS_TOPIC, true), (TRANSACTIONS_TOPIC, true), (KEYS_TOPIC, false)] {
+        let topic = node.shard(0).catalog().by_name(name).unwrap().id;
+        let parts = vec![FetchPart { topic, bytes_max: 1, ..FetchPart::default() }];
+        let fetch = request(Api::Fetch, &FetchRequest { parts, ..FetchRequest::default() }, &[]);
+        assert!(is_refused(&mut node, &fetch), "{name} with a wildcard");
+        permit(&mut node, Operation::All, Resource::topic(name));
+        assert_eq!(!is_refused(&mut node, &fetch), is_ever_readable, "{name} with an ACL of its own");
+    }
+}
+
+#[test]
+fn the_settings_of_a_group_need_its_permission_also_through_the_offsets_topic() {
+    let mut node = node_with_internal_topics();
+    permit(&mut node, Operation::All, Resource::topic(OFFSETS_TOPIC));
+    let name = || OFFSETS_TOPIC.to_owned();
+    let describe = request(Api::DescribeTopic, &DescribeTopicRequest { name: name() }, &[]);
+    let unset = AlterTopicRequest { name: name(), set: Vec::new(), unset: vec![GROUP_KEY.to_owned()] };
+    let unset = request(Api::AlterTopic, &unset, &[]);
+    assert!(is_refused(&mut node, &unset));
+    assert_eq!(shown_settings(&mut node, &describe), [""; 0]);
+    permit(&mut node, Operation::AlterConfigs, Resource::group("billing"));
+    assert_eq!(shown_settings(&mut node, &describe), [GROUP_KEY]);
+    assert_eq!(shown_settings(&mut node, &unset), [""; 0]);
+}
+
+#[test]
+fn adding_partitions_shows_settings_only_with_describe_configs() {
+    let mut node = node(false);
+    let configs = vec![ConfigEntry { key: "retention.ms".to_owned(), value: "5000".to_owned() }];
+    node.apply(&Change::AlterTopic { id: TOPIC, configs });
+    let add = |partitions| {
+        request(Api::AddPartitions, &AddPartitionsRequest { name: "orders".to_owned(), partitions }, &[])
+    };
+    permit(&mut node, Operation::Alter, Resource::topic("orders"));
+    assert_eq!(shown_settings(&mut node, &add(2)), [""; 0]);
+    permit(&mut node, Operation::DescribeConfigs, Resource::topic("orders"));
+    assert_eq!(shown_settings(&mut node, &add(3)), ["retention.ms"]);
 }

@@ -78,3 +78,6 @@ const _: () = {
         index += 1;
     }
 };
+
+#[cfg(test)]
+mod tests;
