@@ -120,6 +120,7 @@ impl ShardHost {
 
     /// Puts a login mode in force on this shard, and closes the connections that it would not have admitted as they are.
     pub(super) fn enforce_logins(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
+        self.guard_peer_port(demand, effects);
         let logins = &mut self.login_desk.logins;
         let before = core::mem::replace(&mut logins.demand, demand);
         if let Some(voucher) = logins.voucher.as_ref().filter(|_| self.identity.shard == ShardId(0)) {
@@ -146,6 +147,15 @@ impl ShardHost {
                 connection.abort(effects);
                 self.touched.push(id);
             }
+        }
+    }
+
+    /// A peer needs no login, so where logins are required it has to show a certificate, whatever this node's own flags say.
+    pub(super) fn guard_peer_port(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
+        if let Some(links) = &mut self.links
+            && demand.max(self.catalog.auth().demand()) == Demand::Required
+        {
+            links.refuse_plain_peers(effects);
         }
     }
 

@@ -54,6 +54,12 @@ impl ShardHost {
         !from.is_node_itself && (self.is_fenced() || !cluster.lease.is_alone())
     }
 
+    /// Whether another node is the controller, as far as this one hears.
+    pub(crate) fn follows_controller(&self) -> bool {
+        let controller = self.cluster.as_ref().and_then(|cluster| cluster.leaders.of(PartitionId::METADATA));
+        controller.is_some_and(|node| node != self.identity.node)
+    }
+
     /// What `cluster health` reports about the lease. A missing controller is reported elsewhere.
     pub(super) fn lease_problem(&self) -> Option<String> {
         let has_controller = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA).is_some();

@@ -64,6 +64,8 @@ impl ShardHost {
         }
         self.want_members();
         self.ask_for_level();
+        // No peer is connected yet, so there is nothing to close.
+        self.guard_peer_port(self.login_desk.logins.demand, &mut Effects::new());
     }
 
     /// A partition exists: this shard has a copy of it, the only one, or none.

@@ -66,7 +66,8 @@ impl ShardHost {
             max_version_level: level,
             min_version_level: level,
         };
-        let has_logins = self.login_desk.logins.demand != Demand::Off;
+        // A fenced node may be about to learn that its cluster has logins.
+        let has_logins = self.login_desk.logins.demand != Demand::Off || self.is_fenced();
         let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
         // It is switched on when all nodes have it. Clients go by the features with the highest epoch that any node tells.
         let has_transactions = self.has_transactions();

@@ -1,8 +1,9 @@
 //! Native requests on a [fenced](crate::cluster::fence) node.
 
 use ringmain_shard::time::Mono;
-use ringmain_wire::native::frame::{Api, Frame};
+use ringmain_wire::native::frame::{Api, Frame, decode};
 use ringmain_wire::native::hot::HotResponse;
+use ringmain_wire::native::layout::RecoverRequest;
 
 use super::Form;
 use crate::host::ShardHost;
@@ -15,10 +16,12 @@ impl ShardHost {
         let Some(refusal) = self.refuse_while_fenced(from) else { return false };
         match api {
             // A cluster without a majority has to be diagnosed and recovered. The last known users and permissions decide who may.
-            Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword => return false,
-            Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout | Api::Recover => {
-                return false;
-            }
+            Api::Hello | Api::Vouch | Api::CheckPassword => return false,
+            Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout => return false,
+            // A node without logins may be about to learn that its cluster has them, and clients do not retry "no logins here".
+            Api::Login if !self.judge().is_without_logins() => return false,
+            // Where there is a controller, the current permissions decide who may accept a loss.
+            Api::Recover if !accepts_loss(frame) || !self.follows_controller() => return false,
             // Refused for each topic or partition: that makes clients turn to another node, and keeps a producer's batches in order.
             Api::Metadata
             | Api::Leaders
@@ -38,6 +41,11 @@ impl ShardHost {
     }
 }
 
+/// Whether a request to recover changes something, or only asks what would be lost.
+fn accepts_loss(frame: &Frame<'_>) -> bool {
+    decode::<RecoverRequest>(frame.body).is_ok_and(|request| request.cluster_id.is_some())
+}
+
 #[cfg(test)]
 mod tests {
     use core::time::Duration;
@@ -52,6 +60,7 @@ mod tests {
     use ringmain_wire::native::messages::{
         DeleteTopicRequest, FetchPart, FetchRequest, FetchResponse, MetadataRequest, MetadataResponse,
     };
+    use ringmain_wire::native::users::LoginRequest;
 
     use super::*;
     use crate::access::login::{Demand, Logins};
@@ -96,8 +105,8 @@ mod tests {
         let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("a response");
         match api {
             _ if response.header.error != 0 => response.header.error,
-            Api::Metadata => frame::decode::<MetadataResponse>(response.body).unwrap().topics[0].error,
-            Api::Fetch => frame::decode::<FetchResponse>(response.body).unwrap().parts[0].error,
+            Api::Metadata => decode::<MetadataResponse>(response.body).unwrap().topics[0].error,
+            Api::Fetch => decode::<FetchResponse>(response.body).unwrap().parts[0].error,
             _ => 0,
         }
     }
@@ -133,10 +142,26 @@ mod tests {
         let mut node = started(Logins::default);
         let delete = DeleteTopicRequest { name: "orders".to_owned() };
         assert_eq!(error_of(&mut node, Api::DeleteTopic, &delete), RETRIABLE);
+        assert_eq!(error_of(&mut node, Api::Login, &LoginRequest::default()), RETRIABLE);
         follow(&mut node, Some(NodeId(2)));
         follow(&mut node, None);
         node.pass(Duration::from_secs(2));
         assert_eq!(errors(&mut node), [0, RETRIABLE, RETRIABLE], "only topics are in doubt");
+    }
+
+    #[test]
+    fn a_node_that_is_catching_up_accepts_no_loss() {
+        let mut node = started(|| Logins::new(Demand::Optional, &[7; 32]));
+        let accept = RecoverRequest { cluster_id: Some([1; 16]) };
+        assert_eq!(
+            error_of(&mut node, Api::Recover, &accept),
+            ErrorCode::InvalidRequest.number(),
+            "node 2 is away"
+        );
+        let (partition, epoch, leader) = (PartitionId::METADATA, LeaderEpoch(40), Some(NodeId(2)));
+        node.shard_mut(1).note_leaders(&[LeaderChange { partition, epoch, leader }]);
+        assert_eq!(error_of(&mut node, Api::Recover, &accept), RETRIABLE);
+        assert_eq!(error_of(&mut node, Api::Recover, &RecoverRequest { cluster_id: None }), 0);
     }
 
     #[test]

@@ -60,6 +60,16 @@ impl Links {
         Ok(())
     }
 
+    /// From now on, a node that has an authority for other nodes accepts no plain connections of peers, and it closes those that it has.
+    pub(crate) fn refuse_plain_peers<M>(&mut self, effects: &mut Effects<M>) {
+        if !self.roster.needs_certificate || core::mem::replace(&mut self.needs_tls, true) {
+            return;
+        }
+        let plain = self.incoming.iter().filter(|(_, incoming)| incoming.proof == Proof::Plain);
+        let plain: Vec<ConnectionId> = plain.map(|(&connection, _)| connection).collect();
+        plain.into_iter().for_each(|connection| self.hang_up(connection, effects));
+    }
+
     /// Remembers that `node` has shown its certificate, and closes the plain connections that were accepted in its name.
     pub(super) fn note_proof<M>(&mut self, node: NodeId, proof: Proof, effects: &mut Effects<M>) {
         if proof == Proof::Plain || !self.certified.insert(node) {
@@ -125,6 +135,17 @@ mod tests {
         links.handle_connected(Mono(0), dial, dialled, Proof::Certificate(Some(NodeId(2))), &mut effects);
         let late = greet(&mut links, 2, 2, Proof::Plain);
         assert_eq!([dialled, early, late].map(|it| links.has(it)), [true, false, false]);
+    }
+
+    #[test]
+    fn a_node_with_an_authority_can_stop_accepting_plain_peers() {
+        let mut links = links().with_certificates_needed(true);
+        let early = greet(&mut links, 0, 2, Proof::Plain);
+        assert!(links.has(early));
+        links.refuse_plain_peers(&mut Effects::<()>::new());
+        let late = greet(&mut links, 1, 3, Proof::Plain);
+        let real = greet(&mut links, 2, 3, Proof::Certificate(Some(NodeId(3))));
+        assert_eq!([early, late, real].map(|it| links.has(it)), [false, false, true]);
     }
 
     #[test]
