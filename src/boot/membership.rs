@@ -1,7 +1,7 @@
 //! Small files in the data directory that keep what a node knows about its cluster outside the metadata log.
 
 use ringmain_wal::block::BLOCK_BYTES;
-use ringmain_wire::ids::{NodeId, Offset, PartitionId};
+use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::Booted;
 use super::directory::{Directory, DirectoryError, ReadDirectory};
@@ -9,7 +9,8 @@ use crate::cluster::growth::DISK_LOST;
 
 /// The addresses of the latest `--join`, one `host:port` a line.
 pub(super) const SEEDS: &str = "seeds";
-/// Exists once a cluster has claimed this directory's node as its member while it ran alone. Holds the address of a member.
+/// Exists once a cluster has claimed this directory's node as its member while it ran alone. Holds the claim: the id of that member, `@`, and the
+/// address of another one.
 pub(super) const CLAIMED: &str = "claimed";
 /// Exists once an operator has decided that this directory's node runs alone all the same.
 pub(super) const DETACHED: &str = "detached";
@@ -46,7 +47,7 @@ pub(crate) fn store_seeds(
 /// What a cluster's claim means for a node that is about to run alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// The member at this address has claimed it: it must not start.
+    /// It has been claimed, and must not start.
     Recorded(String),
     /// A claim stops it. It has no topics yet, so it is probably a member that has lost its disk.
     Stops,
@@ -69,17 +70,17 @@ impl Claim {
         Ok(read_text(directory, CLAIMED)?.map_or(unclaimed, Self::Recorded))
     }
 
-    /// The address of the claiming member, if a shard has stopped with `message` because of a claim.
+    /// The claim, if a shard has stopped with `message` because of one.
     pub fn claimant(message: &str) -> Option<&str> {
         message.strip_prefix(DISK_LOST)
     }
 
-    /// Records durably that the member at `address` has claimed this directory's node.
+    /// Records a claim durably.
     ///
     /// # Errors
     /// When the directory fails.
-    pub fn record(directory: &mut dyn Directory, address: &str) -> Result<(), DirectoryError> {
-        write_text(directory, CLAIMED, address)
+    pub fn record(directory: &mut dyn Directory, claim: &str) -> Result<(), DirectoryError> {
+        write_text(directory, CLAIMED, claim)
     }
 
     /// Lets this directory's node run alone from now on. Returns whether it had been claimed.
@@ -95,12 +96,18 @@ impl Claim {
         Ok(is_claimed)
     }
 
+    /// The id and the address in a claim. Placeholders stand in if a crash has left the file empty.
+    pub(crate) fn parts(claim: &str) -> (&str, &str) {
+        claim.split_once('@').unwrap_or(("N", "ADDRESS"))
+    }
+
     /// The error of a claimed node whose data directory is `path`.
-    pub fn refusal(node: NodeId, address: &str, path: &str) -> String {
+    pub fn refusal(claim: &str, path: &str) -> String {
+        let (node, address) = Self::parts(claim);
         format!(
             "the data directory was empty, but this is node {node} of a cluster, which never sees records that were taken here since; \
-             to keep it as a single node, run `ringmain cluster detach --data-dir {path}`; to rejoin, remove the new directory and \
-             start with --join {address} --node-id {node}"
+             to keep it as a single node, run `ringmain cluster detach --data-dir {path}`; to rejoin, move away or remove the new \
+             directory and start with --join {address} --node-id {node}"
         )
     }
 }

@@ -25,8 +25,7 @@ const NAME_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The state of both searches on one shard.
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
-    /// As `host:port`.
-    seeds: Vec<String>,
+    seeds: Vec<(String, u16)>,
     seeds_in_flight: usize,
     seed_backoff: Backoff,
     /// Present while the names of some peers are not in the metadata.
@@ -73,7 +72,7 @@ impl Links {
     /// Sets the hosts and ports that are asked where the members are while one of them cannot be reached.
     #[must_use]
     pub fn with_seeds(mut self, seeds: &[(String, u16)]) -> Self {
-        self.discovery.seeds = seeds.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+        self.discovery.seeds = seeds.to_vec();
         self
     }
 
@@ -118,13 +117,18 @@ impl Links {
             return;
         }
         self.discovery.seeds_in_flight = self.discovery.seeds.len();
-        self.discovery.seeds.clone().into_iter().for_each(|seed| self.probe(now, Purpose::Seed, seed));
+        for (host, port) in self.discovery.seeds.clone() {
+            let address = format!("{host}:{port}");
+            self.probe(now, Purpose::Seed { host, port }, address);
+        }
     }
 
-    pub(super) fn handle_seed_probed(&mut self, now: Mono, outcome: Outcome) {
+    pub(super) fn handle_seed_probed(&mut self, now: Mono, (host, port): (String, u16), outcome: Outcome) {
         self.discovery.seeds_in_flight -= 1;
         let Outcome::Identified(identity) = outcome else { return };
-        for (node, host, port) in identity.addresses {
+        // A seed without a cluster may be a member that has lost its disk. A hello tells it so.
+        let lone = identity.from.cluster.is_none().then_some((identity.from.node, host, port));
+        for (node, host, port) in identity.addresses.into_iter().chain(lone) {
             let address = PeerAddress { node, host, port };
             let is_new = self.nodes.get(&node).is_some_and(|known| !known.addresses.contains(&address));
             if is_new && !self.is_first_shard_up(node) {

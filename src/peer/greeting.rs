@@ -92,7 +92,8 @@ pub(super) fn remedy(reason: u16) -> &'static str {
         Some(Reason::Stranger) => "; give all nodes the same --peers, and start further ones with --join",
         Some(Reason::SameNode) => "; start one of them with another --node-id",
         Some(Reason::Duplicate) => {
-            "; stop the copy. To test a backup, start all copies with --peers that name only each other"
+            "; stop the copy, and restart the original if that is the one that was refused. To test a backup, start all copies with \
+             --peers that name only each other"
         }
         Some(Reason::Outdated | Reason::Unproven | Reason::Dismissed | Reason::NotYet) | None => "",
     }

@@ -93,7 +93,7 @@ impl Links {
         let refuse = |reason: Reason, message: String| Err(Refusal { reason: reason.number(), message });
         let (node, process) = (greeting.from.node, greeting.process());
         if let Some(known) = self.nodes.get(&node).filter(|known| known.duplicates.contains(&process)) {
-            let address = known.addresses.told();
+            let address = known.addresses.tried();
             let message = format!(
                 "node {node} runs at {address}, and a second instance was started on a copy of its data directory"
             );

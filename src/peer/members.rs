@@ -65,7 +65,7 @@ pub(super) struct Roster {
     pub(super) is_dismissed: bool,
     /// Nobody becomes a peer without the certificate of a node.
     pub(super) needs_certificate: bool,
-    /// Where a cluster is found that takes this node, which has no peers, for its member.
+    /// The claim of a cluster that takes this node, which has no peers, for its member: see [`Links::poll_claim`].
     claimed_from: Option<String>,
     /// The entry of this node in `--peers`; its host is empty if that is not known.
     own_address: Option<PeerAddress>,
@@ -193,13 +193,13 @@ impl Links {
         Ok(())
     }
 
-    /// The address of a node whose cluster has taken this one for its member since the last call.
+    /// The claim of a cluster since the last call, as `ID@ADDRESS`: the member that it expects here, and where the claiming node listens.
     pub const fn poll_claim(&mut self) -> Option<String> {
         self.roster.claimed_from.take()
     }
 
-    /// Refuses a cluster that looks for its member here and finds a node of that number without peers: the member has lost its disk, and was
-    /// started as if it were alone. Whoever could not become a peer is not believed.
+    /// Refuses a cluster that looks for its member here and finds a node without peers: the member has lost its disk, and with it its id
+    /// and its seeds. Whoever could not become a peer is not believed.
     pub(super) fn check_claim(
         &mut self,
         hello: &Hello,
@@ -208,12 +208,14 @@ impl Links {
     ) -> Result<(), Refusal> {
         let (here, from) = (self.this.node, &hello.from);
         let is_alone = self.nodes.is_empty() && self.this.cluster.is_none();
-        let is_meant = hello.node == here && from.node != here && from.cluster.is_some();
-        if !is_alone || !is_meant || proof == Proof::Plain && self.roster.needs_certificate {
+        // The ports of further shards may be ephemeral, and pass to unrelated nodes.
+        let is_claim = from.cluster.is_some() && hello.shard == ShardId(0);
+        if !is_alone || !is_claim || proof == Proof::Plain && self.roster.needs_certificate {
             return Ok(());
         }
         let address = host.zip(from.ports.first()).map(|(host, port)| format!("{host}:{port}"));
-        self.roster.claimed_from = Some(address.unwrap_or_else(|| "ADDRESS".to_owned()));
+        self.roster.claimed_from =
+            Some(format!("{}@{}", hello.node, address.as_deref().unwrap_or("ADDRESS")));
         let message = format!("node {here} runs alone, and a cluster looks for its member at that address");
         Err(Refusal { reason: Reason::Cluster.number(), message })
     }

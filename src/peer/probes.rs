@@ -25,7 +25,7 @@ pub(super) enum Purpose {
     /// To decide whether a new process of a node is the only one.
     Verify(Verification),
     /// To learn where the members are now.
-    Seed,
+    Seed { host: String, port: u16 },
     /// To test that a node can be reached by its name.
     TestName { node: NodeId, name: String },
     /// To report to the node that it can.
@@ -98,7 +98,7 @@ impl Links {
                 Purpose::Verify(verification) => {
                     self.continue_verification(now, verification, outcome, effects)
                 }
-                Purpose::Seed => self.handle_seed_probed(now, outcome),
+                Purpose::Seed { host, port } => self.handle_seed_probed(now, (host, port), outcome),
                 Purpose::TestName { node, name } => self.handle_name_tested(now, node, name, &outcome),
                 Purpose::ConfirmName(_) => {}
             }

@@ -86,15 +86,17 @@ fn failed(error: DirectoryError) -> ServeError {
 /// Makes the refusal durable if `error` says that a cluster has claimed this node, and returns the error to report.
 pub(super) fn record_claim(error: ServeError, directory: &mut DataDirectory, node: NodeId) -> ServeError {
     let ServeError::Storage(message) = &error else { return error };
-    let Some(address) = Claim::claimant(message) else { return error };
-    if let Err(error) = Claim::record(directory, address) {
-        tracing::error!("the next start may serve alone, because the refusal was not stored: {error}");
+    let Some(claim) = Claim::claimant(message) else { return error };
+    if let Err(error) = Claim::record(directory, claim) {
+        tracing::error!(
+            "node {node} may serve alone at its next start, because the refusal was not stored: {error}"
+        );
     }
-    refuse_claimed(directory, node, address)
+    refuse_claimed(directory, claim)
 }
 
-fn refuse_claimed(directory: &DataDirectory, node: NodeId, address: &str) -> ServeError {
-    refuse(Claim::refusal(node, address, &directory.root().display().to_string()))
+fn refuse_claimed(directory: &DataDirectory, claim: &str) -> ServeError {
+    refuse(Claim::refusal(claim, &directory.root().display().to_string()))
 }
 
 /// What each shard is told of other nodes, beside its links with them.
@@ -211,8 +213,8 @@ impl Membership {
         }
         let is_alone = addresses.is_empty() && !is_copy;
         let claim = Claim::of(directory, booted).map_err(failed)?;
-        if is_alone && let Claim::Recorded(address) = &claim {
-            return Err(refuse_claimed(directory, node, address));
+        if is_alone && let Claim::Recorded(claim) = &claim {
+            return Err(refuse_claimed(directory, claim));
         }
         if is_alone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
             tracing::warn!("--accept-loss changes nothing: this node has no others to lose");

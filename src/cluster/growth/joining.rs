@@ -1,6 +1,8 @@
 //! Nodes come and go. One that wants to be a member asks any other before it starts to serve; one that is alone founds a cluster for that.
 //! One that has been decommissioned serves nothing any more.
 
+use core::time::Duration;
+
 use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
@@ -9,6 +11,7 @@ use ringmain_wire::peer::{Admission, Reason, Site};
 use tracing::{error, info, warn};
 
 use super::GrowthPost;
+use crate::boot::Claim;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
@@ -21,8 +24,11 @@ use crate::peer::{Applicant, Links, copy_of, ip_of};
 const DISMISSED: &str =
     "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
 
-/// Prefix of the message with which a shard stops when a cluster claims its node. The address of the claiming member follows.
-pub(crate) const DISK_LOST: &str = "claimed by the member at ";
+/// Prefix of the message with which a shard stops when a cluster claims its node. The claim follows.
+pub(crate) const DISK_LOST: &str = "claimed as ";
+
+/// A single node that has had topics for this long is in use, and a claim no longer stops it.
+const ESTABLISHED_AFTER: Duration = Duration::from_secs(3_600);
 
 /// Somebody who waits until the controller has decided.
 #[derive(Debug)]
@@ -43,20 +49,24 @@ type Refused = (Reason, String);
 
 impl ShardHost {
     /// Acts on a cluster that claims this node while it runs alone, and so takes records which that cluster never sees. See
-    /// [`Claim`](crate::boot::Claim) for when that stops the node.
-    pub(super) fn poll_claim(&mut self, effects: &mut Effects<Mail>) {
-        let Some(address) = self.links.as_mut().and_then(Links::poll_claim) else { return };
+    /// [`Claim`] for when that stops the node.
+    pub(super) fn poll_claim(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.growth.is_directory_new && self.catalog.topics().next().is_some() {
+            let since = *self.growth.in_use_since.get_or_insert(now);
+            self.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
+        }
+        let Some(claim) = self.links.as_mut().and_then(Links::poll_claim) else { return };
         if self.growth.dormant.is_none() || core::mem::replace(&mut self.growth.is_claim_told, true) {
             return;
         }
-        let node = self.identity.node;
         if self.growth.is_directory_new {
-            let message = format!("{DISK_LOST}{address}");
+            let message = format!("{DISK_LOST}{claim}");
             effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
         } else {
+            let (node, address) = Claim::parts(&claim);
             error!(
                 "a cluster takes this node for its node {node}, but it runs alone, and that cluster never sees its records; if it is that \
-                 node and has lost its disk, stop it, remove the data directory and start with --join {address} --node-id {node}"
+                 node and has lost its disk, stop it, move the data directory away and start with --join {address} --node-id {node}"
             );
         }
     }
@@ -209,5 +219,44 @@ impl ShardHost {
     /// What people are told of a node that has been decommissioned.
     pub(in crate::cluster) fn dismissed_problem(&self) -> Option<String> {
         self.growth.is_dismissed.then(|| DISMISSED.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::event::Received;
+    use ringmain_wire::ids::ShardId;
+    use ringmain_wire::peer::{Hello, VERSION};
+
+    use super::*;
+    use crate::cluster::testing::orders;
+    use crate::host::testing::config;
+    use crate::peer::{Introduction, Kind, Proof, encode};
+
+    /// Whether a node that has started alone on a new directory stops when it is claimed `after` its start.
+    fn stops(has_topic: bool, after: Duration) -> bool {
+        let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
+        let host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), Vec::new()));
+        let (mut host, mut effects) = (host.with_new_directory(true).alone_for_now(), Effects::new());
+        if has_topic {
+            host.catalog.apply(&orders());
+        }
+        host.poll_claim(Mono(0), &mut effects);
+        let (now, connection) = (Mono(0) + after, ConnectionId { slot: 0, generation: 0 });
+        let from = Introduction { cluster: Some([7; 16]), ..of(2) };
+        let hello = Hello { version_min: 1, version_max: VERSION, node: NodeId(1), shard: ShardId(0), from };
+        let hello = encode(Kind::Hello, &hello, []).concat();
+        let links = host.links.as_mut().unwrap();
+        links.handle_accepted(now, connection, (Proof::Plain, None), &mut effects);
+        links.handle_received(now, connection, Received::Lent(&hello), &mut effects);
+        host.poll_claim(now, &mut effects);
+        effects.iter().any(|effect| matches!(effect, Effect::Stop { .. }))
+    }
+
+    #[test]
+    fn a_claim_stops_a_node_unless_that_has_long_been_in_use() {
+        assert!(stops(true, ESTABLISHED_AFTER / 2));
+        assert!(stops(false, ESTABLISHED_AFTER));
+        assert!(!stops(true, ESTABLISHED_AFTER));
     }
 }

@@ -54,6 +54,8 @@ pub(crate) struct Growth {
     pub(crate) dormant: Option<Box<Cluster>>,
     /// The data directory was unused at the start, so a cluster that claims this node stops it.
     pub(crate) is_directory_new: bool,
+    /// When that directory got its first topic.
+    in_use_since: Option<Mono>,
     /// People have been told that a cluster takes this node, which is alone, for its member.
     is_claim_told: bool,
     /// The cluster has decommissioned this node.
@@ -104,7 +106,7 @@ impl Growth {
 impl ShardHost {
     /// What there is to do in a turn, behind what the cluster has applied.
     pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.poll_claim(effects);
+        self.poll_claim(now.mono, effects);
         self.poll_name();
         self.poll_applicants(now, effects);
         if self.cluster.as_ref().is_none_or(|cluster| !cluster.has_begun) {

@@ -116,9 +116,10 @@ impl Hosts {
         wait(|| client.describe_cluster().unwrap().problems, is_reported);
     }
 
-    /// Starts the first host alone, and returns the error with which it ends.
-    fn run_until_refused(&self) -> ServeError {
-        let ended = self.setup(0).start().and_then(|alone| {
+    /// Starts a host alone, as node 1, and returns the error with which it ends.
+    fn run_until_refused(&self, host: usize) -> ServeError {
+        let setup = Setup::new(ServeOptions { node: NodeId(1), ..self.options(host) });
+        let ended = setup.with_peers(self.rpc(host), Vec::new()).start().and_then(|alone| {
             wait(|| alone.has_ended(), |has_ended| *has_ended);
             alone.stop()
         });
@@ -226,7 +227,7 @@ fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joi
     hosts.start(0, hosts.setup(0));
     hosts.stop(0);
     (1..3).for_each(|host| hosts.start(host, hosts.setup(host)));
-    let error = hosts.run_until_refused();
+    let error = hosts.run_until_refused(0);
     let text = error.to_string();
     assert_eq!(error.exit_code(), 1);
     assert!(text.starts_with("the data directory was empty, but this is node 1 of a cluster"), "{text}");
@@ -249,10 +250,29 @@ fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joi
 
     // A refused directory without topics can join as it is.
     hosts.directories[0] = directory();
-    hosts.run_until_refused();
+    hosts.run_until_refused(0);
     hosts.start(0, hosts.joining(0, seed));
     hosts.wait_until_healthy(0..3);
     assert_eq!(hosts.values(0, 1), ["first"]);
+}
+
+#[test]
+fn a_joined_node_that_has_lost_its_disk_and_its_flags_is_refused() {
+    let mut hosts = Hosts::with_cluster();
+    hosts.stop(1);
+    hosts.directories[1] = directory();
+    let text = hosts.run_until_refused(1).to_string();
+    assert!(text.contains("this is node 2 of a cluster") && text.ends_with("--node-id 2"), "{text}");
+}
+
+#[test]
+fn a_first_node_that_has_lost_its_disk_and_its_address_is_refused() {
+    let mut hosts = Hosts::with_cluster();
+    (0..3).for_each(|host| hosts.stop(host));
+    (hosts.subnet, hosts.directories[0]) = (1, directory());
+    (1..3).for_each(|host| hosts.start(host, hosts.joining(host, 0)));
+    let text = hosts.run_until_refused(0).to_string();
+    assert!(text.contains("this is node 1 of a cluster"), "{text}");
 }
 
 #[test]
