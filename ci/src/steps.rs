@@ -138,6 +138,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("secure", 300, &["failover", "--secure", "--rate", "5000"]) },
     Step { when: When::Full, ..proof("growth", 600, &["failover", "--growth", "--rate", "5000"]) },
     Step { when: When::Full, ..proof("sim-growths", 1800, SIM_GROWTHS) },
+    Step { when: When::Full, ..proof("sim-identity", 900, SIM_IDENTITY) },
     Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
     Step { when: When::Full, ..proof("mishaps", 300, &["failover", "--mishaps", "--rate", "1000"]) },
     Step { when: When::Full, ..proof("chaos", 1200, CHAOS) },
@@ -209,6 +210,7 @@ const SIM_REPLAYS: &[&str] = &["sim", "--check-determinism", "20"];
 /// Whole clusters, each with faults of its own.
 const SIM_CLUSTER: &[&str] = &["sim", "cluster", "--seeds", "0..60", "--jobs", "1"];
 const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000", "--jobs", "2"];
+const SIM_IDENTITY: &[&str] = &["sim", "cluster", "--identity", "--seeds", "0..500", "--jobs", "2"];
 const SIM_TRANSACTIONS: &[&str] = &["sim", "cluster", "--transactions", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "60..10000", "--jobs", "2"];
 const SIM_RECOVERIES: &[&str] =
