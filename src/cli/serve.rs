@@ -35,6 +35,7 @@ use super::number::within;
 use super::session::check_descriptors;
 use super::size::parse_size;
 use crate::access::login::Demand;
+use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
 use crate::kafka::KafkaSettings;
 use crate::plural::counted;
 use crate::serve::{GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_with_room};
@@ -87,6 +88,9 @@ pub(super) struct ServeArguments {
     /// Partitions of a topic for which a Kafka client does not say how many [default: 1].
     #[arg(long, value_name = "N", value_parser = checked("topics.partitions"))]
     topic_partitions: Option<String>,
+    /// Longest transaction timeout that a producer may ask for [default: 15m].
+    #[arg(long, value_name = "TIME", value_parser = checked(TIMEOUT_MAX.name))]
+    transaction_timeout_max: Option<String>,
     /// Where HTTP clients, browsers and Prometheus connect [default: 127.0.0.1:8080, or any port where that is taken].
     #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.http"))]
     http: Option<String>,
@@ -193,6 +197,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
         setup = setup.with_hot_share(percent);
     }
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
+    setup = setup.with_transaction_timeout_max(values.get(TIMEOUT_MAX.name, parse_timeout_max)?);
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
         failure_of(&error)
@@ -274,6 +279,7 @@ impl ServeArguments {
             ("listen.advertise", &self.advertise),
             ("topics.auto_create", &self.auto_create_topics),
             ("topics.partitions", &self.topic_partitions),
+            (TIMEOUT_MAX.name, &self.transaction_timeout_max),
             ("listen.http", &self.http),
             ("listen.http_names", &self.http_names),
             ("listen.http_rate", &self.http_rate),

@@ -349,6 +349,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             kafka: kafka.clone(),
             client_ports,
             groups: group_settings.clone().unwrap_or_default(),
+            transaction_timeout_max: setup.transaction_timeout_max,
             links,
             among: membership.among.clone(),
             former_ends: former_ends.clone(),

@@ -26,6 +26,7 @@ pub struct Setup {
     pub(super) kafka: Option<KafkaSetup>,
     pub(super) http: Option<HttpSetup>,
     pub(super) groups: Option<GroupSettings>,
+    pub(super) transaction_timeout_max: Duration,
     /// Takes io_uring where it can be had without one.
     pub(super) driver: Option<Driver>,
     pub(super) tls: Option<TlsSettings>,
@@ -100,6 +101,7 @@ impl Setup {
             kafka: None,
             http: None,
             groups: None,
+            transaction_timeout_max: crate::transactions::TIMEOUT_MAX_DEFAULT,
             driver: None,
             tls: None,
             logins: Demand::Off,
@@ -241,6 +243,12 @@ impl Setup {
     #[must_use]
     pub fn with_groups(self, settings: GroupSettings) -> Self {
         Self { groups: Some(settings), ..self }
+    }
+
+    /// Lets producers ask for transaction timeouts up to this one instead of 15 minutes (`transaction.max.timeout.ms`).
+    #[must_use]
+    pub fn with_transaction_timeout_max(self, transaction_timeout_max: Duration) -> Self {
+        Self { transaction_timeout_max, ..self }
     }
 
     /// The same on that driver. Without one it runs on io_uring where that can be had, and else on epoll.

@@ -38,6 +38,7 @@ pub(super) struct Shard {
     /// Where clients belong that come to the wrong port.
     pub(super) client_ports: ClientPorts,
     pub(super) groups: GroupSettings,
+    pub(super) transaction_timeout_max: Duration,
     /// With other nodes, if it listens for any.
     pub(super) links: Option<Links>,
     pub(super) among: Among,
@@ -172,6 +173,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         kafka,
         client_ports,
         groups,
+        transaction_timeout_max,
         links,
         among,
         former_ends,
@@ -234,6 +236,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         }
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
+        host.transactions.timeout_max = transaction_timeout_max;
         Ok(among.link(host, links, former_ends))
     };
     match encryption {

@@ -1,6 +1,7 @@
 //! Every setting of a broker: its name in the file, its flag, its unit, its default, and how it is read.
 
 pub(in crate::cli) mod traces;
+pub(in crate::cli) mod transactions;
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -348,6 +349,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "how long committed offsets are kept that no consumer needs (offsets.retention.minutes)",
         check: |text| parse_span(text).map(drop),
     },
+    transactions::TIMEOUT_MAX,
     Key {
         name: "storage.memory",
         flag: "--memory",
