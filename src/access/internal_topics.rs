@@ -9,10 +9,10 @@ use crate::metadata::catalog::is_internal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GrantedBy {
     /// Any that matches.
-    AnyAcl,
+    Any,
     /// Only one that names the topic in full: no wildcard, no prefix, no ACL on the cluster.
-    NamingAcl,
-    NoAcl,
+    Literal,
+    Nothing,
 }
 
 impl GrantedBy {
@@ -22,22 +22,22 @@ impl GrantedBy {
             (Kind::Topic, Operation::Describe | Operation::DescribeConfigs)
                 if resource.name == KEYS_TOPIC =>
             {
-                Self::NamingAcl
+                Self::Literal
             }
             // A reader would see the keys of all users and topics, and a writer could mark their requests as done.
-            (Kind::Topic, _) if resource.name == KEYS_TOPIC => Self::NoAcl,
+            (Kind::Topic, _) if resource.name == KEYS_TOPIC => Self::Nothing,
             // Lag monitors read `__consumer_offsets`, so an administrator can permit that. No client can change these topics.
-            (Kind::Topic, Operation::Read) if is_internal(resource.name) => Self::NamingAcl,
-            _ => Self::AnyAcl,
+            (Kind::Topic, Operation::Read) if is_internal(resource.name) => Self::Literal,
+            _ => Self::Any,
         }
     }
 
     /// Whether `acl`, the most specific one that allows the operation, is enough.
     pub(crate) fn accepts(self, acl: &Acl, resource: Resource<'_>) -> bool {
         match self {
-            Self::AnyAcl => true,
-            Self::NamingAcl => !acl.is_prefix && acl.name == resource.name,
-            Self::NoAcl => false,
+            Self::Any => true,
+            Self::Literal => !acl.is_prefix && acl.name == resource.name,
+            Self::Nothing => false,
         }
     }
 }

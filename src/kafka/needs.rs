@@ -89,7 +89,7 @@ impl ShardHost {
             return true;
         }
         if let Needs::TopicsOrCluster(of_topic, operation) = needs
-            && GrantedBy::of(of_topic, resource) == GrantedBy::AnyAcl
+            && GrantedBy::of(of_topic, resource) == GrantedBy::Any
             && judge.allows(from, operation, Resource::CLUSTER)
         {
             return true;

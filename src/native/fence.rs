@@ -33,7 +33,7 @@ impl ShardHost {
             }
             // `cluster health` fails if this is refused. The response would name topics and keys.
             Api::HotPartitions => {
-                self.answer_at_once(from.connection, Form::of(frame).encode(&HotResponse::default()))
+                self.answer_at_once(from.connection, Form::of(frame).encode(&HotResponse::default()));
             }
             _ => self.answer_at_once(from.connection, Form::of(frame).refuse(&refusal)),
         }

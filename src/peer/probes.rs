@@ -96,7 +96,7 @@ impl Links {
         for (purpose, outcome) in core::mem::take(&mut self.probes.finished) {
             match purpose {
                 Purpose::Verify(verification) => {
-                    self.continue_verification(now, verification, outcome, effects)
+                    self.continue_verification(now, verification, outcome, effects);
                 }
                 Purpose::Seed { host, port } => self.handle_seed_probed(now, (host, port), outcome),
                 Purpose::TestName { node, name } => self.handle_name_tested(now, node, name, &outcome),

@@ -28,7 +28,7 @@ impl Wish {
     /// None, too, for what no ACL can permit.
     pub(crate) fn command(&self) -> Option<String> {
         let Self { user, operation, kind, name } = self;
-        if GrantedBy::of(*operation, Resource { kind: *kind, name }) == GrantedBy::NoAcl {
+        if GrantedBy::of(*operation, Resource { kind: *kind, name }) == GrantedBy::Nothing {
             return None;
         }
         let user = quoted(user.as_deref()?);
