@@ -3,6 +3,7 @@
 //! They stand here because unit tests of the broker would compile everything that a node is made of once more.
 #![expect(clippy::unwrap_used, reason = "helpers of tests, which end where something is missing")]
 
+mod audit;
 mod cluster;
 mod cluster_logins;
 mod encryption;
