@@ -174,7 +174,7 @@ impl World {
             |what: String| Err(Violation { invariant: "access", what: format!("node {} {what}", node + 1) });
         match (stage, is_carried_out) {
             (Stage::SuperUser | Stage::Permissions, false) if self.is_active() => {
-                self.set_up(100 * MILLISECOND, stage)
+                self.set_up(100 * MILLISECOND, stage);
             }
             (Stage::SuperUser, true) => self.set_up(0, Stage::Permissions),
             (Stage::Permissions, true) => self.probes.has_permissions = true,
