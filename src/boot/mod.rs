@@ -9,6 +9,7 @@ pub mod disk;
 pub mod verify;
 
 mod damage;
+mod history;
 mod identity;
 mod logs;
 mod membership;
@@ -27,6 +28,7 @@ use ringmain_wal::superblock::Superblock;
 use ringmain_wire::batch::{BatchError, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs};
 
+pub use history::StartHistory;
 pub(crate) use identity::SUPERBLOCK;
 pub use identity::name_disk;
 pub use membership::Claim;

@@ -15,13 +15,13 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::time::Mono;
-use ringmain_wal::checkpoint::LogExtent;
 use ringmain_wal::group::Generation;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{DISK_PROGRESS_VERSION, DiskProgress};
 use tracing::error;
 
+use crate::boot::StartHistory;
 use crate::host::ShardHost;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
@@ -37,8 +37,7 @@ pub(crate) struct Past {
     generation: u32,
     start: u64,
     shard: ShardId,
-    /// Where logs of former starts end.
-    pub(crate) former_ends: Vec<LogExtent>,
+    pub(crate) history: StartHistory,
     heard: BTreeSet<NodeId>,
     /// Nodes that are not there.
     away: BTreeSet<NodeId>,
@@ -49,14 +48,14 @@ pub(crate) struct Past {
 
 impl Past {
     /// Of a shard that says `this` of itself, in a start that no other one is taken for.
-    pub(super) const fn new(this: &Introduction, start: u64) -> Self {
+    pub(super) fn new(this: &Introduction, start: u64) -> Self {
         Self {
             node: this.node,
             disk: this.disk,
             generation: this.generation,
             start,
             shard: this.shard,
-            former_ends: Vec::new(),
+            history: StartHistory::default(),
             heard: BTreeSet::new(),
             away: BTreeSet::new(),
             begun: None,
@@ -98,7 +97,8 @@ impl Past {
         let generation = Generation(remembered.generation);
         let is_further = |&(shard, last): &(ShardId, u64)| match remembered.generation.cmp(&self.generation) {
             Ordering::Less => self
-                .former_ends
+                .history
+                .log_ends
                 .iter()
                 .any(|end| (end.generation, end.log.0) == (generation, shard.get()) && end.last.0 < last),
             // A host that goes on from a picture of its memory takes this very start back.
@@ -107,6 +107,7 @@ impl Past {
         remembered.is_set_back
             || remembered.generation > self.generation
             || remembered.generation == self.generation && remembered.start != self.start
+            || self.history.ids.iter().any(|&(earlier, id)| earlier == generation && id != remembered.start)
             || remembered.logs.iter().any(is_further)
     }
 
@@ -254,6 +255,7 @@ mod tests {
     use ringmain_shard::replica::HEARTBEAT_EVERY;
     use ringmain_shard::replica::message::Entry;
     use ringmain_shard::replica::position::Position;
+    use ringmain_wal::checkpoint::LogExtent;
     use ringmain_wal::group::{LogId, Sequence};
     use ringmain_wire::ids::{LeaderEpoch, Offset};
 
@@ -272,7 +274,8 @@ mod tests {
             log: LogId(log),
             last: Sequence(last),
         });
-        Past { former_ends: ends.collect(), ..Past::new(&this, start) }
+        let ids = vec![(Generation(generation - 1), start - 10)];
+        Past { history: StartHistory { ids, log_ends: ends.collect() }, ..Past::new(&this, start) }
     }
 
     fn progress(generation: u32, start: u64, logs: &[(u16, u64)]) -> DiskProgress {
@@ -297,13 +300,15 @@ mod tests {
         let newer = [
             progress(8, 80, &[]),
             progress(7, 71, &[]),
+            // The copy has been started more often than the original.
+            progress(6, 61, &[]),
             progress(6, 60, &[(0, 21)]),
             progress(6, 60, &[(1, 31)]),
             // The host went on from a picture of its memory.
             progress(7, 70, &[(1, 6)]),
             DiskProgress { is_set_back: true, ..progress(3, 30, &[]) },
         ];
-        assert_eq!(newer.each_ref().map(is_older), [true; 6]);
+        assert_eq!(newer.each_ref().map(is_older), [true; 7]);
     }
 
     #[test]

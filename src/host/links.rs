@@ -3,10 +3,10 @@
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{Event, Listener};
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wal::checkpoint::LogExtent;
 
 use super::ShardHost;
 use super::mail::Mail;
+use crate::boot::StartHistory;
 use crate::cluster::{Acceptance, Cluster};
 use crate::peer::{Links, Proof};
 
@@ -75,11 +75,11 @@ impl ShardHost {
         self
     }
 
-    /// The same; other nodes may remember more of its disk than logs of former starts that end there.
+    /// Sets the earlier starts on this data directory, which are compared with what other nodes remember of it.
     #[must_use]
-    pub fn with_former_ends(mut self, ends: Vec<LogExtent>) -> Self {
+    pub fn with_former_ends(mut self, history: impl Into<StartHistory>) -> Self {
         if let Some(cluster) = &mut self.cluster {
-            cluster.past.former_ends = ends;
+            cluster.past.history = history.into();
         }
         self
     }

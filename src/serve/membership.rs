@@ -1,6 +1,5 @@
 //! What a node that starts is to others: alone, one of those that found a cluster, a member, or about to be one.
 
-use ringmain_wal::checkpoint::LogExtent;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::peer::{Admission, Application, Introduction, Site, VERSION};
@@ -10,7 +9,7 @@ use super::setup::{ClusterSetup, Setup};
 use super::{ServeError, joining};
 use crate::boot::directory::DirectoryError;
 use crate::boot::disk::DataDirectory;
-use crate::boot::{self, BootError, Booted, Claim};
+use crate::boot::{self, BootError, Booted, Claim, StartHistory};
 use crate::host::ShardHost;
 use crate::peer::{Links, PeerAddress, copy_of};
 use crate::tls::Tls;
@@ -113,13 +112,8 @@ pub(super) struct Among {
 }
 
 impl Among {
-    /// A shard with these links; its logs of former starts end there.
-    pub(super) fn link(
-        self,
-        host: ShardHost,
-        links: Option<Links>,
-        former_ends: Vec<LogExtent>,
-    ) -> ShardHost {
+    /// Connects a shard to the other nodes.
+    pub(super) fn link(self, host: ShardHost, links: Option<Links>, history: StartHistory) -> ShardHost {
         let Some((links, cluster)) = links.zip(self.cluster) else { return host.with_site(None, self.rack) };
         let host = host
             .linked(links)
@@ -128,7 +122,7 @@ impl Among {
             .with_native_host(self.native_host)
             .with_loss_accepted(cluster.accepts_loss)
             .with_new_directory(self.is_new)
-            .with_former_ends(former_ends);
+            .with_former_ends(history);
         if self.is_alone { host.alone_for_now() } else { host }
     }
 }

@@ -47,7 +47,7 @@ use tracing::{info, warn};
 use crate::access::seats::Seats;
 use crate::access::vouching::Voucher;
 use crate::boot::disk::DataDirectory;
-use crate::boot::{BootOptions, Booted, Entropy};
+use crate::boot::{BootOptions, Booted, Entropy, StartHistory};
 use crate::gateway::{Gateway, GatewayOptions, Port};
 use crate::host::mail::QUEUE_ROOM;
 use crate::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
@@ -268,6 +268,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     };
     let last_seen = wall_clock::last_written(directory.root());
     let booted = reserve::boot_with_room(&mut directory, boot_options).map_err(ServeError::Boot)?;
+    let history = StartHistory::record(&mut directory, &booted, seed);
     driver.tell(setup.driver);
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
@@ -292,7 +293,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
         logins::warn_if_shut(setup.logins, &booted.catalog);
     }
     let leader_epoch = booted.leader_epoch();
-    let Booted { superblock, catalog, partitions, damaged, former_logs, former_ends, .. } = booted;
+    let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
     let mut former_logs = Some(former_logs);
     let rendezvous = Rendezvous::of(usize::from(options.shards));
     let mailboxes = mesh(usize::from(options.shards), QUEUE_ROOM);
@@ -352,7 +353,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             transaction_timeout_max: setup.transaction_timeout_max,
             links,
             among: membership.among.clone(),
-            former_ends: former_ends.clone(),
+            history: history.clone(),
             data_directory,
             encryption: encryption.clone(),
             logins: logins::of_shard(setup.logins, &voucher)?

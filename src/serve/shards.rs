@@ -11,7 +11,6 @@ use ringmain_shard::effect::StopReason;
 use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
 use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
-use ringmain_wal::checkpoint::LogExtent;
 use ringmain_wire::ids::TimestampMs;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -21,6 +20,7 @@ use super::membership::Among;
 use super::{Driver, ServeError};
 use crate::access::login::Logins;
 use crate::access::seats::Seats;
+use crate::boot::StartHistory;
 use crate::groups::GroupSettings;
 use crate::host::mail::Mail;
 use crate::host::surroundings::EncryptionTold;
@@ -43,7 +43,7 @@ pub(super) struct Shard {
     pub(super) links: Option<Links>,
     pub(super) among: Among,
     /// Where logs of former starts end.
-    pub(super) former_ends: Vec<LogExtent>,
+    pub(super) history: StartHistory,
     pub(super) data_directory: OwnedFd,
     /// How it encrypts, if it does.
     pub(super) encryption: Option<TlsConfig>,
@@ -176,7 +176,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         transaction_timeout_max,
         links,
         among,
-        former_ends,
+        history,
         data_directory,
         encryption,
         logins,
@@ -237,7 +237,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
         host.transactions.timeout_max = transaction_timeout_max;
-        Ok(among.link(host, links, former_ends))
+        Ok(among.link(host, links, history))
     };
     match encryption {
         Some(config) => {

@@ -163,6 +163,24 @@ fn a_copy_of_a_running_node_is_refused_and_stays_out_while_the_original_restarts
 }
 
 #[test]
+fn a_copy_that_was_started_more_often_than_its_original_is_recognized_as_older() {
+    let mut hosts = Hosts::with_cluster();
+    hosts.back_up();
+    (0..3).for_each(|host| hosts.start(host, hosts.setup(host)));
+    hosts.write(0, "missing from the copy");
+    hosts.wait_until_healthy(0..3);
+    for _ in 0..3 {
+        hosts.start(4, hosts.setup(4));
+        hosts.wait_for_problems(4, "a second instance was started on a copy of its data directory", 2);
+        hosts.stop(4);
+    }
+    hosts.stop(1);
+    hosts.start(4, hosts.setup(4));
+    hosts.wait_for_problems(4, "the data directory of this node is an older copy", 1);
+    assert_eq!(hosts.values(0, 2), ["first", "missing from the copy"]);
+}
+
+#[test]
 fn a_backup_runs_beside_its_cluster_even_if_a_node_of_that_is_down() {
     let mut hosts = Hosts::with_cluster();
     hosts.back_up();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ringmain::boot::{BootOptions, Claim, Entropy, boot};
+use ringmain::boot::{BootOptions, Claim, Entropy, StartHistory, boot};
 use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_shard::compaction::{Compacted, CompactionNews, Obstacle};
@@ -269,12 +269,14 @@ impl World {
         self.tell("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
         let seed = self.random.number();
         let found = &mut self.nodes[node];
+        let mut directory = SimDirectory::new(&mut found.disk, &mut self.random, None, errors);
+        let history = StartHistory::record(&mut directory, &booted, seed);
         found.salt = salt;
         let free = 40_000 + (found.start % 100) as u16 * 8;
         found.peer_ports =
             (0..shards).map(|shard| if shard == 0 { PEER_PORT } else { free + shard }).collect();
         let ports = found.peer_ports.clone();
-        found.shards = shards::make(booted, admission, seed, &ports, &self.plan, &flags);
+        found.shards = shards::make(booted, admission, (seed, history), &ports, &self.plan, &flags);
         let now = found.clocks(self.now);
         found.shards.iter_mut().for_each(|shard| shard.host.begin(now));
         (0..shards).for_each(|shard| self.wake_shard(node, shard));

@@ -184,8 +184,8 @@ pub(super) struct Plan {
     pub(super) topics_pass: bool,
     /// Nodes and copies do.
     pub(super) growth: Option<Growth>,
-    /// Nodes that only report their hot partitions, a bit for each.
-    pub(super) tolerant: u8,
+    /// The only node that throttles hot partitions; the others just report them. Without one, all have the default settings.
+    pub(super) throttling: Option<NodeId>,
     /// The node that is started without `--auth`, once that has happened.
     pub(super) without_auth: Option<NodeId>,
     /// Clients have transactions.
@@ -229,7 +229,7 @@ impl Plan {
             in_sync_min: *topics.pick(&[1, 1, 2]),
             topics_pass: topics.chance(300),
             growth: None,
-            tolerant: 0,
+            throttling: None,
             without_auth: None,
             transactions: None,
         }

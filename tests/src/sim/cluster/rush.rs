@@ -44,8 +44,8 @@ impl Rush {
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
         (plan.log_bytes_max, plan.settle) = (256 << 20, SettleConfig::within(MEMORY_BYTES, 256 << 20));
         (plan.value_bytes_max, plan.wish_gap_max) = (8, 10 * MILLISECOND);
-        (plan.topics_pass, plan.encrypts, plan.tolerant) =
-            (false, false, strict.map_or(0, |node| !(1 << node)));
+        (plan.topics_pass, plan.encrypts, plan.throttling) =
+            (false, false, strict.map(|node| ringmain_wire::ids::NodeId(node as u32 + 1)));
         plan.file_bytes = 32 << 20;
         world.clients.truncate(CLIENTS);
         world.begin();

@@ -1,6 +1,6 @@
 //! The shards of a node that has read its disk, put together as `serve` does.
 
-use ringmain::boot::Booted;
+use ringmain::boot::{Booted, StartHistory};
 use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
 use ringmain::peer::{Introduction, Links, PeerAddress};
 use ringmain_shard::store::StoreConfig;
@@ -20,14 +20,14 @@ use super::plan::{MEMORY_BYTES, Plan};
 pub(super) fn make(
     booted: Booted,
     admission: Option<Admission>,
-    seed: u64,
+    (seed, history): (u64, StartHistory),
     ports: &[u16],
     plan: &Plan,
     flags: &Flags,
 ) -> Vec<Shard> {
     let (node, shards) = (booted.superblock.node_id, ports.len() as u16);
     let leader_epoch = booted.leader_epoch();
-    let Booted { superblock, catalog, partitions, damaged, former_logs, former_ends, .. } = booted;
+    let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
     let endpoints: Vec<ShardEndpoint> =
         (0..shards).map(|shard| ShardEndpoint { shard: ShardId(shard), port: SHARD_PORT + shard }).collect();
     let admitted_by = admission.iter().flat_map(|admission| admission.members.clone());
@@ -75,8 +75,8 @@ pub(super) fn make(
             damaged: damaged.clone(),
             former_logs: former_logs.take(),
         });
-        if plan.tolerant != 0 {
-            host.set_hot_share(if plan.tolerant >> (node.get() - 1) & 1 == 1 { 100 } else { 5 });
+        if let Some(throttling) = plan.throttling {
+            host.set_hot_share(if node == throttling { 5 } else { 100 });
         }
         let this = Introduction {
             cluster,
@@ -88,10 +88,8 @@ pub(super) fn make(
             software: "simulated".to_owned(),
         };
         let links = Links::new(this, peers.clone()).with_seeds(&flags.seeds).with_name(flags.name.clone());
-        let host = host
-            .linked(links)
-            .with_new_directory(flags.stops_if_claimed)
-            .with_former_ends(former_ends.clone());
+        let host =
+            host.linked(links).with_new_directory(flags.stops_if_claimed).with_former_ends(history.clone());
         let host = host.with_site(flags.host.clone(), None).with_loss_accepted(flags.accepts_loss);
         let host = host.with_auth(plan.auth_of(node), &[seed as u8 ^ shard as u8; 32]);
         let host = if !has_peers && !is_copy { host.alone_for_now() } else { host };
