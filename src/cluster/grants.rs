@@ -30,6 +30,8 @@ pub(super) struct Grants {
     pub(super) revoked: Offset,
     /// The newest request of each node in this turn.
     requests: BTreeMap<NodeId, LeaseRequest>,
+    /// The end of the last revocation by another controller, and when all leases from before it have ended.
+    inherited: (Offset, Mono),
     /// Requests that wait until a majority confirms the controller.
     unconfirmed: Uncertain<(NodeId, LeaseRequest)>,
     /// How far each node has applied the metadata log, by its requests to this controller.
@@ -43,6 +45,18 @@ pub(super) struct Grants {
 impl Grants {
     pub(super) fn handle_request(&mut self, from: NodeId, request: LeaseRequest) {
         self.requests.insert(from, request);
+    }
+
+    /// This node applies a revocation that another controller has logged, and that ends at `end`.
+    pub(super) fn inherit(&mut self, end: Offset, now: Mono) {
+        (self.revoked, self.inherited) = (end, (end, now + EXPIRED_AFTER));
+    }
+
+    /// Until when a new controller must not decide. It would acknowledge the retry of an inherited revocation at once, because that
+    /// changes nothing, while one of `holders` may still have a lease without it.
+    fn pause(&self, now: Mono, mut holders: impl Iterator<Item = NodeId>) -> Option<Mono> {
+        let (end, expired_at) = self.inherited;
+        (now < expired_at && holders.any(|node| self.may_lack(node, end))).then_some(expired_at)
     }
 
     /// Whether a node may hold a lease although it has not applied the metadata log up to `end`.
@@ -60,6 +74,14 @@ pub(super) fn is_revocation(change: &Change) -> bool {
             | Change::AlterAcls(_)
             | Change::AlterTopic { id: AUTH_SETTINGS, .. }
     )
+}
+
+/// The other members that may hold a lease. Older releases hold none; version 0 is that of a node that has not been heard yet.
+fn lease_holders(host: &ShardHost) -> impl Iterator<Item = NodeId> {
+    let version = |node| host.links.as_ref().map_or(0, |links| links.version(node));
+    let members = host.catalog.members().iter().map(|member| member.node);
+    members
+        .filter(move |&node| node != host.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node)))
 }
 
 impl ShardHost {
@@ -99,6 +121,9 @@ impl ShardHost {
         } else {
             self.pass_lease_on(requests);
         }
+        let grants = self.cluster.as_ref().filter(|_| leads).map(|cluster| &cluster.grants);
+        let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
+        self.controller.iter_mut().for_each(|controller| controller.set_paused(pause));
         self.acknowledge_revocation(now, effects);
     }
 
@@ -109,13 +134,17 @@ impl ShardHost {
         for (node, request) in requests {
             let applied = cluster.grants.applied.entry(node).or_default();
             *applied = request.applied.max(*applied);
+            // A revocation that follows while the majority is asked waits for this node, so it need not void the request.
+            if request.applied < cluster.grants.revoked {
+                continue;
+            }
             let held = (node, request);
             released.extend(unconfirmed.hold(now, Some(cluster), &self.store, PartitionId::METADATA, held));
         }
         cluster.grants.unconfirmed = unconfirmed;
-        let revoked = cluster.grants.revoked;
+        let (inherited, _) = cluster.grants.inherited;
         for Released { answer: (node, request), holds } in released {
-            if holds && request.applied >= revoked {
+            if holds && request.applied >= inherited {
                 self.grant(node, request, LEASE, true);
             }
         }
@@ -143,17 +172,14 @@ impl ShardHost {
     }
 
     fn acknowledge_revocation(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Some(grants) = self.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
+        let Some(grants) = self.cluster.as_ref().map(|cluster| &cluster.grants) else { return };
         let Some((end, expired_at)) = grants.unacknowledged else { return };
-        // Older releases hold no leases, and never report what they have applied. Version 0 is that of a node not heard yet.
-        let version = |node| self.links.as_ref().map_or(0, |links| links.version(node));
-        let takes_leases =
-            |node| node != self.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node));
-        let mut members = self.catalog.members().iter().map(|member| member.node);
+        if now < expired_at && lease_holders(self).any(|node| grants.may_lack(node, end)) {
+            return;
+        }
+        let Some(grants) = self.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
         if now >= expired_at {
             grants.expired = end;
-        } else if members.any(|node| takes_leases(node) && grants.may_lack(node, end)) {
-            return;
         }
         grants.unacknowledged = None;
         self.finish_change(effects);
@@ -163,6 +189,18 @@ impl ShardHost {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_controller_waits_for_the_leases_from_before_an_inherited_revocation() {
+        let (mut grants, applied_at) = (Grants::default(), Mono(7));
+        let pause = |grants: &Grants, now| grants.pause(now, [NodeId(2)].into_iter());
+        assert_eq!(pause(&grants, applied_at), None);
+        grants.inherit(Offset(5), applied_at);
+        assert_eq!(pause(&grants, applied_at + LEASE), Some(applied_at + EXPIRED_AFTER));
+        assert_eq!(pause(&grants, applied_at + EXPIRED_AFTER), None);
+        grants.applied.insert(NodeId(2), Offset(5));
+        assert_eq!(pause(&grants, applied_at), None, "node 2 has applied it");
+    }
 
     #[test]
     fn a_node_that_has_missed_a_revocation_is_waited_for_once() {

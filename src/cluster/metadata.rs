@@ -168,7 +168,7 @@ impl ShardHost {
                 match Change::decode(record.value.unwrap_or_default()) {
                     Ok(change) => {
                         if is_revocation(&change) {
-                            cluster.grants.revoked = applied;
+                            cluster.grants.inherit(applied, cluster.now);
                         }
                         changes.push((record.timestamp, change));
                     }

@@ -212,6 +212,7 @@ pub struct Controller {
     level: Level,
     /// Nodes that may not read changes of the layout.
     outdated: Vec<NodeId>,
+    paused_until: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -233,6 +234,7 @@ impl Controller {
             ids_made: 0,
             level: Level::NEWEST,
             outdated: Vec::new(),
+            paused_until: None,
         }
     }
 
@@ -243,7 +245,12 @@ impl Controller {
 
     /// At once, if it could decide on something.
     pub fn deadline(&self) -> Option<Mono> {
-        (self.current.is_none() && !self.queue.is_empty()).then_some(Mono(0))
+        (self.current.is_none() && !self.queue.is_empty()).then_some(self.paused_until.unwrap_or_default())
+    }
+
+    /// Stops deciding until this is called with `None`, which happens at `until` at the latest.
+    pub(crate) fn set_paused(&mut self, until: Option<Mono>) {
+        self.paused_until = until;
     }
 
     /// Every node reads the metadata log up to this level: decisions may say no more.
@@ -263,7 +270,7 @@ impl Controller {
 
     /// What to do next; nothing while a decision is on its way.
     pub fn poll(&mut self, catalog: &Catalog) -> Option<Step> {
-        if self.current.is_some() {
+        if self.current.is_some() || self.paused_until.is_some() {
             return None;
         }
         let (origin, command) = self.queue.pop_front()?;
