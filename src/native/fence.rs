@@ -14,14 +14,21 @@ impl ShardHost {
     pub(super) fn fence_native(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
         self.note_request_time(now);
         let Some(refusal) = self.refuse_while_fenced(from) else { return false };
+        // A node without any metadata knows no permissions, and would permit everything.
+        let may_diagnose =
+            self.catalog.cluster().is_some() || self.judge().is_without_logins() || from.is_of_this_host();
         match api {
             // A cluster without a majority has to be diagnosed and recovered. The last known users and permissions decide who may.
             Api::Hello | Api::Vouch | Api::CheckPassword => return false,
-            Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout => return false,
+            Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout if may_diagnose => {
+                return false;
+            }
             // A node without logins may be about to learn that its cluster has them, and clients do not retry "no logins here".
             Api::Login if !self.judge().is_without_logins() => return false,
             // Where there is a controller, the current permissions decide who may accept a loss.
-            Api::Recover if !accepts_loss(frame) || !self.follows_controller() => return false,
+            Api::Recover if may_diagnose && (!accepts_loss(frame) || !self.follows_controller()) => {
+                return false;
+            }
             // Refused for each topic or partition: that makes clients turn to another node, and keeps a producer's batches in order.
             Api::Metadata
             | Api::Leaders
@@ -50,7 +57,7 @@ fn accepts_loss(frame: &Frame<'_>) -> bool {
 mod tests {
     use core::time::Duration;
 
-    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_shard::event::{ConnectionId, Ends, Listener};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, PartitionIndex, TopicId};
     use ringmain_wire::kafka::Request as _;
@@ -58,7 +65,8 @@ mod tests {
     use ringmain_wire::native::errors::ErrorCode;
     use ringmain_wire::native::frame::{self, Body, FRAME_BYTES_MAX_DEFAULT};
     use ringmain_wire::native::messages::{
-        DeleteTopicRequest, FetchPart, FetchRequest, FetchResponse, MetadataRequest, MetadataResponse,
+        DeleteTopicRequest, FetchPart, FetchRequest, FetchResponse, HelloRequest, MetadataRequest,
+        MetadataResponse,
     };
     use ringmain_wire::native::users::LoginRequest;
 
@@ -67,6 +75,7 @@ mod tests {
     use crate::cluster::testing::{follower_with, orders};
     use crate::host::testing::{TestNode, request};
     use crate::metadata::auth::AuthSettings;
+    use crate::metadata::catalog::Catalog;
 
     const RETRIABLE: u16 = ErrorCode::NotLeader.number();
 
@@ -100,6 +109,10 @@ mod tests {
     /// The error of the response, or of its only topic or partition.
     fn error_of(node: &mut TestNode, api: Api, body: &impl Body) -> u16 {
         let connection = greet(node);
+        error_on(node, connection, api, body)
+    }
+
+    fn error_on(node: &mut TestNode, connection: ConnectionId, api: Api, body: &impl Body) -> u16 {
         node.send(connection, &request(api, body, &[]));
         let sent = node.take_sent(connection);
         let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("a response");
@@ -135,6 +148,19 @@ mod tests {
         assert_eq!(errors(&mut node), [0; 3], "the lease outlasts an election");
         node.pass(Duration::from_secs(2));
         assert_eq!(errors(&mut node), [RETRIABLE; 3]);
+    }
+
+    #[test]
+    fn a_node_with_logins_and_no_metadata_is_diagnosed_only_from_its_own_host() {
+        let mut node = started(|| Logins::new(Demand::Optional, &[7; 32]));
+        node.shard_mut(1).catalog = Catalog::default();
+        let ends =
+            Ends { local: "10.0.0.1:7092".parse().unwrap(), remote: "10.0.0.2:40000".parse().unwrap() };
+        let remote = node.accept_at(1, Listener::Native, ends, None);
+        let hello = HelloRequest { version_min: 1, version_max: u8::MAX, ..HelloRequest::default() };
+        assert_eq!(error_on(&mut node, remote, Api::Hello, &hello), 0);
+        assert_eq!(error_on(&mut node, remote, Api::DescribeCluster, &()), RETRIABLE);
+        assert_eq!(error_of(&mut node, Api::DescribeCluster, &()), 0);
     }
 
     #[test]
