@@ -44,6 +44,11 @@ impl FetchOrder {
     /// above the limits needs. One that got less than half of the largest amount may have had only the leftover, and keeps its position.
     pub(super) fn finish(&mut self, bytes_at: impl Fn(u32) -> usize) {
         let largest = self.indexes().map(&bytes_at).max().unwrap_or(0);
+        if largest > 0 && self.indexes().all(|index| 2 * bytes_at(index) >= largest) {
+            // All have had their turn, so the client's own order decides the next time.
+            self.serving.iter().for_each(|(_, partition)| _ = self.last_turns.remove(partition));
+            return;
+        }
         let mut served = self.serving.iter().filter(|&&(index, _)| bytes_at(index) > 0);
         let Some(first) = served.next().filter(|_| self.partitions_max > 1) else { return };
         for &(_, partition) in served.filter(|&&(index, _)| 2 * bytes_at(index) >= largest).chain([first]) {
@@ -106,8 +111,8 @@ mod tests {
         let mut order = FetchOrder::default();
         for first in 0..100 {
             order.begin(&parts(3 * first..3 * first + 3));
-            order.finish(|_| 1);
-            assert!((3..=6).contains(&order.last_turns.len()), "{order:?}");
+            order.finish(|index| usize::from(index > 0));
+            assert!((2..=6).contains(&order.last_turns.len()), "{order:?}");
         }
     }
 }

@@ -61,12 +61,12 @@ fn a_large_batch_does_not_wait_for_a_busy_partition_to_be_quiet() {
     for _ in 0..4 {
         produce(&mut session, topic, PartitionIndex(0), &small).unwrap();
         let [busy, waited_for] = fetch_both(&mut session, topic, [(0, next), (1, Offset(0))]);
-        next = next.plus(BatchHeader::parse(&busy).unwrap().records);
         if !waited_for.is_empty() {
             assert_eq!(waited_for.len(), large.len());
             node.stop().unwrap();
             return;
         }
+        next = next.plus(BatchHeader::parse(&busy).unwrap().records);
     }
     panic!("the large batch is not given");
 }
