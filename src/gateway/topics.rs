@@ -143,7 +143,10 @@ pub(super) async fn add_partitions(
     request: Request,
 ) -> Result<Response, Problem> {
     let MorePartitions { partitions } = command(request).await?;
-    let topic = caller.broker.client().await?.add_partitions(&name, partitions).await?;
+    let client = caller.broker.client().await?;
+    let topic = client.add_partitions(&name, partitions).await?;
+    // The caller's next records use the new partitions. If this fails, they are added all the same, and a later refresh finds them.
+    let _ = client.refreshed_topic(&name).await;
     Ok(json(&TopicDocument::without_offsets(&topic)))
 }
 
