@@ -55,9 +55,12 @@ class Client:
         handler = logging.StreamHandler(said)
         logging.getLogger("kafka").addHandler(handler)
 
+        # The broker delays a refusal after repeated failures.
+        timeouts_ms = iter([1000, 3000])
+
         def answered():
             try:
-                self.admin = KafkaAdminClient(**self.common, bootstrap_timeout_ms=1000)
+                self.admin = KafkaAdminClient(**self.common, bootstrap_timeout_ms=next(timeouts_ms, 10_000))
                 return self.admin.list_topics()
             except KafkaTimeoutError:
                 # It tries for as long as it may, and says why in its log alone.

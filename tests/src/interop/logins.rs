@@ -117,7 +117,9 @@ fn log_in(programs: &Programs, broker: &Guarded, client: &'static Client) -> Res
     let mut program = programs.start_one(client, broker.address)?;
     let mut sent = 0;
     for mechanism in MECHANISMS {
-        for (user, password) in [(USER, "pen"), ("nobody", PASSWORD)] {
+        // Failures under one name would add up, and delay each other's refusals.
+        let unknown = format!("nobody-{}-{mechanism}", client.name);
+        for (user, password) in [(USER, "pen"), (&unknown, PASSWORD)] {
             must_be_refused(&mut program, &broker.login(mechanism, user, password))?;
         }
         program.ask(&broker.login(mechanism, USER, PASSWORD))?;

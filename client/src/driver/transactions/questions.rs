@@ -15,7 +15,7 @@ use crate::error::ClientError;
 /// Every method waits for at most the client's request timeout, also for a coordinator that is still reading its log, unless the client
 /// has [less patience](Client::with_group_patience). Errors are what the coordinator answered ([`ClientError::Transaction`]), or
 /// [`ClientError::TimedOut`]. A broker of a release without transactions refuses them with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// [`ErrorCode::UnsupportedVersion`].
 impl Client {
     /// All transactional ids in order; `only_open`: those whose transactions have not ended everywhere.
     ///
