@@ -24,6 +24,10 @@ LOADS = {
 SMALL = "--rate 1000 --record-bytes 200"
 
 
+def on_cores(cores: str | None) -> list[str]:
+    return ["taskset", "--cpu-list", cores] if cores else []
+
+
 @contextmanager
 def brokers(options: argparse.Namespace, hot_share: str) -> Iterator[None]:
     nodes = range(1, options.nodes + 1)
@@ -34,7 +38,7 @@ def brokers(options: argparse.Namespace, hot_share: str) -> Iterator[None]:
             flags = f"--shards {options.shards} --native 127.0.0.1:{NATIVE + node} --kafka 127.0.0.1:{KAFKA + node} --http off --log error"
             flags += f" --hot-share {hot_share}"
             flags += f" --node-id {node} --peers {peers} --no-pin" if options.nodes > 1 else " --rpc off"
-            command = [options.ringmain, "serve", "--data-dir", f"{directory}/{node}", *flags.split()]
+            command = [*on_cores(options.broker_cores), options.ringmain, "serve", "--data-dir", f"{directory}/{node}", *flags.split()]
             stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
         for node in nodes:
             health = [options.ringmain, "cluster", "health", "--wait", "30", "--broker", f"127.0.0.1:{NATIVE + node}"]
@@ -48,7 +52,7 @@ def start(options: argparse.Namespace, flags: str, is_kafka: bool, warm_up: floa
     flags += f" --target {target} --replicas {options.nodes} --warm-up {warm_up} --duration {seconds} --format json"
     # The small writes' generator shares cores with the rest, and must not measure its own wait for one.
     priority = ["chrt", "--fifo", "10"] if flags.startswith(SMALL) and os.geteuid() == 0 else []
-    return subprocess.Popen([*priority, options.ringmain, "bench", "run", *flags.split()], stdout=subprocess.PIPE)
+    return subprocess.Popen([*on_cores(options.client_cores), *priority, options.ringmain, "bench", "run", *flags.split()], stdout=subprocess.PIPE)
 
 
 def result(run: "subprocess.Popen[bytes]") -> Any:
@@ -79,6 +83,8 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=4)
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=list(LOADS))
     parser.add_argument("--hot-share", nargs="+", default=["auto", "100"])
+    parser.add_argument("--broker-cores", help="as for taskset; by default all")
+    parser.add_argument("--client-cores", help="as for taskset; by default all")
     options = parser.parse_args()
     rounds: dict[tuple[str, str], list[tuple[float, float, float]]] = {}
     line = "{:6} {:7} --hot-share {:4}  idle p99 {:6.2f} ms  beside {:7.2f} ms  bulk {:6.1f} MB/s"
