@@ -58,7 +58,11 @@ pub(super) fn send_report(host: &mut ShardHost) {
 
 /// The counters that name the nodes which a rollout has to wait for: this one if this shard is not in sync, and on shard 0 the others.
 pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
-    let Some((cluster, links)) = host.cluster.as_ref().zip(host.links.as_ref()) else { return Vec::new() };
+    let counter = |node| Counter { name: format!("{COUNTER_PREFIX}{node}"), value: 1 };
+    let Some((cluster, links)) = host.cluster.as_ref().zip(host.links.as_ref()) else {
+        // A node that runs alone while a cluster looks for it is missing from that cluster.
+        return host.growth.is_claim_told.then(|| counter(host.identity.node)).into_iter().collect();
+    };
     let others = links.status().filter(|status| {
         // An older release sends no reports. Its replicas are judged by the leaders and followers that do.
         let has_reported = links.version(status.node) < Kind::SyncReport.since()
@@ -68,7 +72,7 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
             && !(host.is_there(status) && has_reported)
     });
     let nodes = others.map(|status| status.node).chain((!is_in_sync(host)).then_some(host.identity.node));
-    nodes.map(|node| Counter { name: format!("{COUNTER_PREFIX}{node}"), value: 1 }).collect()
+    nodes.map(counter).collect()
 }
 
 /// The node that one of these [`counters`] names; none for any other counter.

@@ -57,7 +57,7 @@ pub(crate) struct Growth {
     /// When that directory got its first topic.
     in_use_since: Option<Mono>,
     /// People have been told that a cluster takes this node, which is alone, for its member.
-    is_claim_told: bool,
+    pub(super) is_claim_told: bool,
     /// The cluster has decommissioned this node.
     is_dismissed: bool,
     relocation: Relocation,

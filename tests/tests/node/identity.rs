@@ -304,4 +304,6 @@ fn a_cluster_does_not_stop_a_single_node_that_has_been_in_use() {
     hosts.start(0, hosts.setup(0));
     hosts.wait_for_problems(0, "node 1 runs alone", 1);
     create(&hosts.client(0), "still-apart", 1, 1);
+    let mut counters = hosts.client(0).stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
+    assert!(counters.any(|counter| counter.name == "rollout_waits_for_node_1"));
 }
