@@ -158,6 +158,10 @@ fn unknown(called: &str) -> Failure {
 /// What is wrong with a variable without a separator that would be a setting with other underscores or with a section.
 /// Others are left alone: `RINGMAIN_BROKER` is for clients, and container platforms set `RINGMAIN_SERVICE_HOST` and such.
 fn misspelt(variable: &str) -> Option<Failure> {
+    // The authority that clients trust, not `traces.ca`.
+    if variable == "RINGMAIN_CA" {
+        return None;
+    }
     let letters = |name: &str| name.replace(['_', '.'], "").to_lowercase();
     let said = letters(variable.strip_prefix(PREFIX)?);
     let meant = KEYS.iter().find(|key| {
@@ -230,7 +234,12 @@ mod tests {
                 Err(failure("config_invalid", &words, &hint))
             );
         }
-        let of_others = [("RINGMAIN_BROKER", "a:1"), ("RINGMAIN_SERVICE_HOST", "a"), ("DATA_DIR", "d")];
+        let of_others = [
+            ("RINGMAIN_BROKER", "a:1"),
+            ("RINGMAIN_CA", "a"),
+            ("RINGMAIN_SERVICE_HOST", "a"),
+            ("DATA_DIR", "d"),
+        ];
         assert_eq!(resolve(&[], &of_others, "").map(drop), Ok(()));
         let wrong = resolve(&[], &[], "[node]\nshards = 0\n").map(drop);
         let words = "node.shards in r.toml: \"0\" is not valid: expected a number from 1 to 1024, or auto";
