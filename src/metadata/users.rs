@@ -79,7 +79,7 @@ fn warn_of_side_effects(catalog: &Catalog, request: &AlterUser, after: &User) {
     if acls > 0 && before.is_none() {
         tracing::warn!(target: "ringmain::audit", user, acls, "a new user inherits the ACLs of its name");
     } else if acls > 0 && after.is_gone() {
-        tracing::warn!(target: "ringmain::audit", user, acls, "the ACLs of a deleted user remain, for the next user of that name");
+        tracing::warn!(target: "ringmain::audit", user, acls, "the ACLs of a deleted user remain for the next user of that name, unless they are removed, too");
     }
     for mechanism in before.iter().flat_map(|before| before.logins.keys()) {
         if !after.logins.contains_key(mechanism) && request.logins.iter().all(|(named, _)| named != mechanism)

@@ -42,9 +42,9 @@ fn words_of_user(alter: &AlterUser) -> String {
     let name = &alter.name;
     let is_gone = alter.is_super != Some(true) && alter.logins.iter().all(|(_, kept)| kept.is_none());
     match (alter.is_super, is_gone) {
-        (_, true) => format!("user {name:?} lost logins"),
+        (_, true) => format!("user {name:?}: passwords removed"),
         (Some(true), _) => format!("user {name:?} may do everything"),
-        _ => format!("user {name:?} can log in"),
+        _ => format!("user {name:?}: password set"),
     }
 }
 

@@ -199,7 +199,7 @@ impl Membership {
             let remedy = if is_lost {
                 "start this one with --peers, as the others"
             } else {
-                "let this one listen for them, with --rpc"
+                "let this one listen for them, with --rpc and, where it asks for logins, with --tls-node-ca"
             };
             return Err(refuse(format!(
                 "the data directory belongs to a cluster of the nodes {nodes}; {remedy}"

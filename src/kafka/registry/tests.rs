@@ -191,7 +191,7 @@ impl AuditedNode {
             deletions: Vec::new(),
             upsertions,
         };
-        self.expect(&alter, &[r#"user "bob" can log in"#]);
+        self.expect(&alter, &[r#"user "bob": password set"#]);
         let entity = vec![alter_client_quotas::EntityData { entity_type: "user", entity_name: Some("bob") }];
         let ops = vec![alter_client_quotas::OpData { key: "producer_byte_rate", value: 1e6, remove: false }];
         let entries = vec![alter_client_quotas::AlteredEntry { entity, ops }];
