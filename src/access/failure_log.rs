@@ -16,14 +16,14 @@ const USER_BYTES_MAX: usize = 256;
 
 /// Where failed logins come from. A part is `None` if it is unknown, or stands for all that exceed a bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Source {
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) user: Option<String>,
+pub struct Source {
+    pub address: Option<IpAddr>,
+    pub user: Option<String>,
 }
 
 /// The failures of the current period. Owned by one shard.
 #[derive(Debug, Default)]
-pub(crate) struct FailureLog {
+pub struct FailureLog {
     /// Failures that have not been logged.
     repeats: BTreeMap<Source, u64>,
     period_ends: Option<Mono>,
@@ -31,7 +31,7 @@ pub(crate) struct FailureLog {
 
 impl FailureLog {
     /// A login has failed. Returns its source if it is to be logged now.
-    pub(crate) fn handle_failure(
+    pub fn handle_failure(
         &mut self,
         now: Mono,
         address: Option<IpAddr>,
@@ -57,12 +57,12 @@ impl FailureLog {
     }
 
     /// When [`poll_repeats`](Self::poll_repeats) is due.
-    pub(crate) const fn deadline(&self) -> Option<Mono> {
+    pub const fn deadline(&self) -> Option<Mono> {
         self.period_ends
     }
 
     /// At the end of a period, returns how many failures of each source were not logged.
-    pub(crate) fn poll_repeats(&mut self, now: Mono) -> Vec<(Source, u64)> {
+    pub fn poll_repeats(&mut self, now: Mono) -> Vec<(Source, u64)> {
         if self.period_ends.take_if(|ends| *ends <= now).is_none() {
             return Vec::new();
         }

@@ -3,11 +3,24 @@
 
 use super::permissions::{Acl, Kind, Operation, Resource};
 use super::vouching::KEYS_TOPIC;
-use crate::metadata::catalog::is_internal;
+
+/// The internal topic that groups are kept in.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The internal topic that transactional ids are kept in.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// Names of topics that keep what the broker itself has to remember.
+const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+
+/// Whether the broker keeps something of its own under this name.
+pub fn is_internal(topic: &str) -> bool {
+    INTERNAL_TOPICS.contains(&topic)
+}
 
 /// Which ACLs can grant an operation on a resource. Super users need none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GrantedBy {
+pub enum GrantedBy {
     /// Any that matches.
     Any,
     /// Only one that names the topic in full: no wildcard, no prefix, no ACL on the cluster.
@@ -16,7 +29,7 @@ pub(crate) enum GrantedBy {
 }
 
 impl GrantedBy {
-    pub(crate) fn of(operation: Operation, resource: Resource<'_>) -> Self {
+    pub fn of(operation: Operation, resource: Resource<'_>) -> Self {
         match (resource.kind, operation) {
             // Hidden from wildcards, so that a consumer of all topics does not subscribe to one that it cannot read.
             (Kind::Topic, Operation::Describe | Operation::DescribeConfigs)
@@ -33,7 +46,7 @@ impl GrantedBy {
     }
 
     /// Whether `acl`, the most specific one that allows the operation, is enough.
-    pub(crate) fn accepts(self, acl: &Acl, resource: Resource<'_>) -> bool {
+    pub fn accepts(self, acl: &Acl, resource: Resource<'_>) -> bool {
         match self {
             Self::Any => true,
             Self::Literal => !acl.is_prefix && acl.name == resource.name,

@@ -27,7 +27,7 @@ pub enum Demand {
 
 impl Demand {
     /// The value of `--auth`.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::Optional => "optional",
@@ -36,7 +36,7 @@ impl Demand {
     }
 
     /// The mode that `as u8` gives this number for. One that this release does not know counts as the strictest.
-    pub(crate) const fn of_number(number: u8) -> Self {
+    pub const fn of_number(number: u8) -> Self {
         match number {
             0 => Self::Off,
             1 => Self::Optional,
@@ -47,7 +47,7 @@ impl Demand {
 
 /// How a client wants to log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub enum Way {
     /// Without showing the password.
     Scram(Mechanism),
     /// With the password as it is.
@@ -61,13 +61,13 @@ const PLAIN: &str = "PLAIN";
 
 impl Way {
     /// The ways that are offered, with SASL's names. A password is only taken as it is where nobody else can read it.
-    pub(crate) fn offered(is_encrypted: bool) -> impl Iterator<Item = (&'static str, Self)> {
+    pub fn offered(is_encrypted: bool) -> impl Iterator<Item = (&'static str, Self)> {
         let scram = Mechanism::ALL.into_iter().map(|mechanism| (mechanism.name(), Self::Scram(mechanism)));
         scram.chain(is_encrypted.then_some((PLAIN, Self::Plain)))
     }
 
     /// SASL's name.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Scram(mechanism) => mechanism.name(),
             Self::Plain => PLAIN,
@@ -77,27 +77,27 @@ impl Way {
 
 /// What a shard needs for logins.
 #[derive(Debug)]
-pub(crate) struct Logins {
+pub struct Logins {
     /// The mode in force: that of the cluster. It changes while the node runs.
-    pub(crate) demand: Demand,
+    pub demand: Demand,
     /// The `--auth` of this node.
-    pub(crate) configured: Demand,
+    pub configured: Demand,
     /// The node runs with `--auth-bypass`: it enforces no mode.
-    pub(crate) is_bypassed: bool,
-    pub(crate) nonces: Nonces,
+    pub is_bypassed: bool,
+    pub nonces: Nonces,
     /// Who clients are that show a certificate; none where nobody is asked for one.
-    pub(crate) certificates: Option<UserRules>,
+    pub certificates: Option<UserRules>,
     /// After this time Kafka clients have to log in again; never, without it.
-    pub(crate) lifetime: Option<Duration>,
+    pub lifetime: Option<Duration>,
     /// What the gateway of this node has, if it has one.
-    pub(crate) voucher: Option<Voucher>,
+    pub voucher: Option<Voucher>,
     /// Shared with the other shards and the gateway through the voucher.
-    pub(crate) throttle: Arc<LoginThrottle>,
+    pub throttle: Arc<LoginThrottle>,
 }
 
 impl Logins {
     /// `secret` has to be new with each start, and different on each shard.
-    pub(crate) fn new(demand: Demand, secret: &[u8; 32]) -> Self {
+    pub fn new(demand: Demand, secret: &[u8; 32]) -> Self {
         Self {
             demand,
             configured: demand,
@@ -111,22 +111,22 @@ impl Logins {
     }
 
     /// The same; encrypted clients are asked for certificates, which say by these rules who they are.
-    pub(crate) fn with_certificates(self, rules: Option<UserRules>) -> Self {
+    pub fn with_certificates(self, rules: Option<UserRules>) -> Self {
         Self { certificates: rules, ..self }
     }
 
     /// The same; Kafka clients have to log in again after this time.
-    pub(crate) fn with_lifetime(self, lifetime: Option<Duration>) -> Self {
+    pub fn with_lifetime(self, lifetime: Option<Duration>) -> Self {
         Self { lifetime, ..self }
     }
 
     /// With `--auth-bypass` set to `is_bypassed`.
-    pub(crate) fn with_bypass(self, is_bypassed: bool) -> Self {
+    pub fn with_bypass(self, is_bypassed: bool) -> Self {
         Self { is_bypassed, ..self }
     }
 
     /// The same where whoever has `voucher` speaks for others.
-    pub(crate) fn with_voucher(self, voucher: Voucher) -> Self {
+    pub fn with_voucher(self, voucher: Voucher) -> Self {
         Self { throttle: Arc::clone(&voucher.throttle), voucher: Some(voucher), ..self }
     }
 }
@@ -140,7 +140,7 @@ impl Default for Logins {
 
 /// How far a client has come with its login.
 #[derive(Debug, Default)]
-pub(crate) enum Login {
+pub enum Login {
     /// It has said nothing of one.
     #[default]
     None,
@@ -154,7 +154,7 @@ pub(crate) enum Login {
 
 /// What a client is told next.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub enum Step {
     /// To go on, with that.
     Challenge(String),
     /// That it is this user, with what proves the broker in turn.
@@ -164,14 +164,14 @@ pub(crate) enum Step {
 }
 
 /// A password to be checked.
-pub(crate) struct PasswordCheck {
+pub struct PasswordCheck {
     credentials: Credentials,
     password: String,
 }
 
 impl PasswordCheck {
     /// Whether it is the right one.
-    pub(crate) fn carry_out(self) -> bool {
+    pub fn carry_out(self) -> bool {
         self.credentials.accept(&self.password)
     }
 }
@@ -185,7 +185,7 @@ impl fmt::Debug for PasswordCheck {
 
 impl Login {
     /// How it is being tried.
-    pub(crate) fn way(&self) -> Option<Way> {
+    pub fn way(&self) -> Option<Way> {
         match self {
             Self::None => None,
             Self::Begun(way) => Some(*way),
@@ -195,7 +195,7 @@ impl Login {
     }
 
     /// The user that the client claims to be, once it has named one.
-    pub(crate) fn user(&self) -> Option<Arc<str>> {
+    pub fn user(&self) -> Option<Arc<str>> {
         match self {
             Self::None | Self::Begun(_) => None,
             Self::Challenged(_, user, _) | Self::Checking(user, _) => Some(Arc::clone(user)),
@@ -206,12 +206,7 @@ impl Login {
     ///
     /// # Errors
     /// Why it is not let in. It is never told more than that it is not.
-    pub(crate) fn handle(
-        &mut self,
-        message: &[u8],
-        users: &Users,
-        logins: &mut Logins,
-    ) -> Result<Step, Refusal> {
+    pub fn handle(&mut self, message: &[u8], users: &Users, logins: &mut Logins) -> Result<Step, Refusal> {
         let begun = core::mem::take(self);
         if message.len() > MESSAGE_BYTES_MAX {
             return Err(Refusal::Malformed);
@@ -246,7 +241,7 @@ impl Login {
     }
 
     /// The password was checked: gives the user if it was right.
-    pub(crate) fn handle_checked(&mut self, is_right: bool, users: &Users) -> Result<Arc<str>, Refusal> {
+    pub fn handle_checked(&mut self, is_right: bool, users: &Users) -> Result<Arc<str>, Refusal> {
         match core::mem::take(self) {
             Self::Checking(user, credentials) if is_right && users.keeps(&user, &credentials) => Ok(user),
             _ => Err(Refusal::WrongProof),
@@ -259,7 +254,7 @@ mod tests {
     use ringmain_client::scram::AwaitsChallenge;
 
     use super::*;
-    use crate::access::users::{Secret, User};
+    use crate::users::{Secret, User};
 
     fn users() -> Users {
         let login = |mechanism| {

@@ -21,21 +21,21 @@ const SLOTS_MAX: usize = 1 << 19;
 
 /// What the operator allows.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ConnectionLimits {
-    pub(crate) of_node: Option<NonZeroU32>,
-    pub(crate) of_address: Option<NonZeroU32>,
+pub struct ConnectionLimits {
+    pub of_node: Option<NonZeroU32>,
+    pub of_address: Option<NonZeroU32>,
 }
 
 /// The limit that a connection would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Full {
+pub enum Full {
     Node(NonZeroU32),
     Address(IpAddr, NonZeroU32),
 }
 
 /// The counts. View: one node.
 #[derive(Debug, Default)]
-pub(crate) struct Seats {
+pub struct Seats {
     limits: ConnectionLimits,
     /// What the descriptors of all shards leave room for.
     room: u64,
@@ -48,14 +48,14 @@ pub(crate) struct Seats {
 
 /// One connection is counted for as long as this lives.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub struct Seat {
     seats: Arc<Seats>,
     slot: Option<usize>,
 }
 
 impl Seats {
     /// Of a node whose descriptors leave `room` for so many connections.
-    pub(crate) fn new(limits: ConnectionLimits, room: u64, seed: u64) -> Self {
+    pub fn new(limits: ConnectionLimits, room: u64, seed: u64) -> Self {
         let seats = Self { limits, room, seed, ..Self::default() };
         // A quarter of them in use at most, so that rows do not fill up.
         let wanted = usize::try_from(seats.limit().saturating_mul(4)).unwrap_or(SLOTS_MAX);
@@ -64,12 +64,12 @@ impl Seats {
     }
 
     /// Connections that are counted now.
-    pub(crate) fn taken(&self) -> u64 {
+    pub fn taken(&self) -> u64 {
         self.taken.load(SeqCst)
     }
 
     /// How many there can be, by the setting or for want of descriptors.
-    pub(crate) fn limit(&self) -> u64 {
+    pub fn limit(&self) -> u64 {
         self.limits.of_node.map_or(self.room, |limit| self.room.min(limit.get().into()))
     }
 
@@ -77,7 +77,7 @@ impl Seats {
     ///
     /// # Errors
     /// When it is one too many.
-    pub(crate) fn take(self: &Arc<Self>, address: Option<IpAddr>) -> Result<Seat, Full> {
+    pub fn take(self: &Arc<Self>, address: Option<IpAddr>) -> Result<Seat, Full> {
         // The address first: one that is at its limit must not hold the node's last seat, not even for a moment.
         let slot = match address.zip(self.limits.of_address) {
             Some((address, limit)) => self.count_address(address, limit)?,

@@ -13,19 +13,19 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How far a client has come.
 #[derive(Debug, Default)]
-pub(crate) struct Admission {
+pub struct Admission {
     /// The login that it is at.
-    pub(crate) login: Login,
+    pub login: Login,
     /// Messages of that come without requests around them.
-    pub(crate) speaks_bare_sasl: bool,
+    pub speaks_bare_sasl: bool,
     /// It is served nothing before it has logged in.
-    pub(crate) is_needed: bool,
+    pub is_needed: bool,
     /// What the last login has led to.
-    pub(crate) session: Option<Session>,
+    pub session: Option<Session>,
     /// It was refused, and has until then to hear of it.
-    pub(crate) leaves_at: Option<Mono>,
+    pub leaves_at: Option<Mono>,
     /// Rights have changed since its running fetch was authorized, so the response carries no records.
-    pub(crate) is_fetch_void: bool,
+    pub is_fetch_void: bool,
 }
 
 impl Admission {
@@ -33,7 +33,7 @@ impl Admission {
     ///
     /// # Errors
     /// When the client was somebody else before: what it has asked then would be answered to that one.
-    pub(crate) fn begin(&mut self, session: Session) -> Result<(), Refusal> {
+    pub fn begin(&mut self, session: Session) -> Result<(), Refusal> {
         if self.session.as_ref().is_some_and(|before| before.user != session.user) {
             return Err(Refusal::OtherUser);
         }
@@ -42,26 +42,26 @@ impl Admission {
     }
 
     /// Whether its connection may end.
-    pub(crate) fn may_leave(&self, now: Mono) -> bool {
+    pub fn may_leave(&self, now: Mono) -> bool {
         self.leaves_at.is_none_or(|leaves_at| leaves_at <= now)
     }
 
     /// Whether the client may begin a login now: not while it is at one, and again only where it has to.
-    pub(crate) fn may_begin(&self, now: Mono, way: Way) -> bool {
+    pub fn may_begin(&self, now: Mono, way: Way) -> bool {
         let is_due = self.session.as_ref().is_none_or(|session| session.may_renew(now, way));
         is_due && self.login.way().is_none()
     }
 
     /// Whether it has logged in, and that counts no longer.
-    pub(crate) fn is_over(&self, now: Mono) -> bool {
+    pub fn is_over(&self, now: Mono) -> bool {
         self.session.as_ref().is_some_and(|session| session.is_over(now))
     }
 }
 
 /// What is known of a client since its last login.
 #[derive(Clone, Debug)]
-pub(crate) struct Session {
-    pub(crate) user: Arc<str>,
+pub struct Session {
+    pub user: Arc<str>,
     way: Way,
     since: Mono,
     /// How long it counts; always, without that.
@@ -70,7 +70,7 @@ pub(crate) struct Session {
 
 impl Session {
     /// Begins now.
-    pub(crate) const fn new(user: Arc<str>, way: Way, since: Mono, lifetime: Option<Duration>) -> Self {
+    pub const fn new(user: Arc<str>, way: Way, since: Mono, lifetime: Option<Duration>) -> Self {
         Self { user, way, since, lifetime }
     }
 

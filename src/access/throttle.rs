@@ -25,7 +25,7 @@ use std::sync::OnceLock;
 use ringmain_shard::time::Mono;
 
 /// How long a rejection is held back, so that clients which retry at once do not spin.
-pub(crate) const REJECTION_DELAY: Duration = Duration::from_secs(1);
+pub const REJECTION_DELAY: Duration = Duration::from_secs(1);
 /// Longest delay of a failure. It is shorter than the 10 s that a connection has to log in.
 const DELAY_MAX: Duration = Duration::from_secs(8);
 /// Failures in a row that are reported without delay.
@@ -61,7 +61,7 @@ struct Limit {
 
 /// The buckets. View: one node.
 #[derive(Default)]
-pub(crate) struct LoginThrottle {
+pub struct LoginThrottle {
     /// Keeps clients from choosing keys that collide.
     seed: u64,
     /// All tables, allocated at the first login. The slot of a bucket holds the time at which it is empty.
@@ -69,7 +69,7 @@ pub(crate) struct LoginThrottle {
 }
 
 /// A login attempt that was admitted. It counts as a failure unless it is refunded.
-pub(crate) struct Attempt<'a> {
+pub struct Attempt<'a> {
     /// The buckets that were charged, and with how many nanoseconds.
     charges: Vec<(&'a AtomicU64, u64)>,
     delay: Duration,
@@ -84,7 +84,7 @@ impl LoginThrottle {
     }
 
     /// Admits an attempt to log in as `user`. `None` if too many have failed: the client must not learn whether its password is right.
-    pub(crate) fn admit(&self, now: Mono, user: &str, address: Option<IpAddr>) -> Option<Attempt<'_>> {
+    pub fn admit(&self, now: Mono, user: &str, address: Option<IpAddr>) -> Option<Attempt<'_>> {
         let address = address.map(network_of);
         let pair = self.hash((user, address));
         let known = self.slot(KNOWN_TABLE, pair);
@@ -106,7 +106,7 @@ impl LoginThrottle {
     }
 
     /// Whether [`admit`](Self::admit) would succeed now.
-    pub(crate) fn would_admit(&self, now: Mono, user: &str, address: Option<IpAddr>) -> bool {
+    pub fn would_admit(&self, now: Mono, user: &str, address: Option<IpAddr>) -> bool {
         self.admit(now, user, address).map(Attempt::refund).is_some()
     }
 
@@ -124,19 +124,19 @@ impl LoginThrottle {
 
 impl<'a> Attempt<'a> {
     /// The password was right.
-    pub(crate) fn succeed(self) {
+    pub fn succeed(self) {
         let (hash, known) = self.pair;
         known.store(hash, Relaxed);
         self.refund();
     }
 
     /// The password was wrong. Returns how long to wait before the client hears that.
-    pub(crate) fn fail(self) -> Duration {
+    pub fn fail(self) -> Duration {
         self.delay.min(DELAY_MAX)
     }
 
     /// The attempt has revealed nothing about the password.
-    pub(crate) fn refund(self) {
+    pub fn refund(self) {
         for (bucket, nanos) in self.charges {
             bucket.fetch_sub(nanos, Relaxed);
         }
@@ -164,7 +164,7 @@ impl fmt::Debug for LoginThrottle {
 }
 
 /// The address that limits count: for IPv6 the /64 network, because one host can use all of its addresses.
-pub(crate) fn network_of(address: IpAddr) -> IpAddr {
+pub fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address => address,

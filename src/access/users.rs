@@ -11,12 +11,12 @@ use ringmain_wire::native::users::{
 use super::scram::{Credentials, SALT_BYTES_MAX};
 
 /// Longest name of a user, in bytes. Names of certificates are long.
-pub(crate) const NAME_BYTES_MAX: usize = 1_024;
+pub const NAME_BYTES_MAX: usize = 1_024;
 /// Users that there may be.
-pub(crate) const USERS_MAX: usize = 100_000;
+pub const USERS_MAX: usize = 100_000;
 
 /// Whether a user can have that name.
-pub(crate) fn is_name(name: &str) -> bool {
+pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
@@ -47,7 +47,7 @@ impl User {
 }
 
 /// Kafka's number of a mechanism.
-pub(crate) const fn number_of(mechanism: Mechanism) -> u8 {
+pub const fn number_of(mechanism: Mechanism) -> u8 {
     match mechanism {
         Mechanism::Sha256 => 1,
         Mechanism::Sha512 => 2,
@@ -55,7 +55,7 @@ pub(crate) const fn number_of(mechanism: Mechanism) -> u8 {
 }
 
 /// The mechanism that Kafka numbers so.
-pub(crate) fn mechanism_of(number: u8) -> Option<Mechanism> {
+pub fn mechanism_of(number: u8) -> Option<Mechanism> {
     Mechanism::ALL.into_iter().find(|&mechanism| number_of(mechanism) == number)
 }
 
@@ -71,7 +71,7 @@ pub fn kept_of(credentials: &Credentials) -> KeptPassword {
 }
 
 /// The inverse; none if that cannot be.
-pub(crate) fn credentials_of(mechanism: Mechanism, kept: KeptPassword) -> Option<Credentials> {
+pub fn credentials_of(mechanism: Mechanism, kept: KeptPassword) -> Option<Credentials> {
     let KeptPassword { salt, iterations, stored_key, server_key } = kept;
     Credentials::of_keys(mechanism, salt, iterations, stored_key, server_key)
 }
@@ -95,7 +95,7 @@ pub struct AlterUser {
 
 impl AlterUser {
     /// What a request asks for; why it cannot be otherwise.
-    pub(crate) fn parse(request: AlterUserRequest) -> Result<Self, String> {
+    pub fn parse(request: AlterUserRequest) -> Result<Self, String> {
         let AlterUserRequest { name, is_new, must_exist, is_super, logins } = request;
         let login = |LoginChange { mechanism, kept }| {
             let Some(mechanism) = mechanism_of(mechanism) else {
@@ -117,7 +117,7 @@ impl AlterUser {
     }
 
     /// The inverse.
-    pub(crate) fn request(self) -> AlterUserRequest {
+    pub fn request(self) -> AlterUserRequest {
         let Self { name, is_new, must_exist, is_super, logins, .. } = self;
         let login = |(mechanism, credentials): (Mechanism, Option<Credentials>)| LoginChange {
             mechanism: number_of(mechanism),
@@ -136,7 +136,7 @@ impl AlterUser {
     ///
     /// Replacing the password of one mechanism removes the credentials of the other, which still accept the old password. Adding a
     /// mechanism removes nothing. So a tool that sets one mechanism after the other ends up with both.
-    pub(crate) fn apply(&self, user: &User) -> User {
+    pub fn apply(&self, user: &User) -> User {
         let mut user = user.clone();
         let replaces = |(mechanism, new): &(Mechanism, Option<Credentials>)| {
             user.logins.get(mechanism).zip(new.as_ref()).is_some_and(|(old, new)| old != new)
@@ -208,7 +208,7 @@ impl Users {
     }
 
     /// The secret that goes with the next change: one for ever, which `chance` makes.
-    pub(crate) fn secret_with(&self, chance: &[u8]) -> Secret {
+    pub fn secret_with(&self, chance: &[u8]) -> Secret {
         if self.secret.0.is_empty() { Secret(chance.to_vec()) } else { self.secret.clone() }
     }
 
@@ -218,7 +218,7 @@ impl Users {
     }
 
     /// A user is like that from now on.
-    pub(crate) fn set(&mut self, name: &str, user: &User, secret: &Secret) {
+    pub fn set(&mut self, name: &str, user: &User, secret: &Secret) {
         if self.secret.0.is_empty() {
             self.secret = secret.clone();
         }

@@ -11,10 +11,10 @@ use super::login::Demand;
 use super::throttle::LoginThrottle;
 
 /// The topic in which the gateway keeps which requests were carried out. It is the node's own.
-pub(crate) const KEYS_TOPIC: &str = "__idempotency_keys";
+pub const KEYS_TOPIC: &str = "__idempotency_keys";
 
 /// What the gateway calls itself in its hello. That proves nothing, and only gets it the chance to show its secret.
-pub(crate) const GATEWAY_NAME: &str = concat!("ringmain-http/", env!("CARGO_PKG_VERSION"));
+pub const GATEWAY_NAME: &str = concat!("ringmain-http/", env!("CARGO_PKG_VERSION"));
 
 /// Length of the secret.
 const SECRET_BYTES: usize = 32;
@@ -22,16 +22,16 @@ const SECRET_BYTES: usize = 32;
 /// What the gateway and the shards of a node share for logins: a secret that is drawn at each start and never leaves the process, and the
 /// state that all ports have in common.
 #[derive(Clone)]
-pub(crate) struct Voucher {
+pub struct Voucher {
     secret: Arc<[u8; SECRET_BYTES]>,
     password_changes: Arc<AtomicU64>,
     demand: Arc<AtomicU8>,
-    pub(crate) throttle: Arc<LoginThrottle>,
+    pub throttle: Arc<LoginThrottle>,
 }
 
 impl Voucher {
     /// `secret` has to be new with each start.
-    pub(crate) fn new(secret: [u8; SECRET_BYTES]) -> Self {
+    pub fn new(secret: [u8; SECRET_BYTES]) -> Self {
         let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"throttle");
         let seed = u64::from_le_bytes(*seed.as_ref().first_chunk().expect("a digest of 256 bits"));
         let throttle = Arc::new(LoginThrottle::new(seed));
@@ -39,33 +39,33 @@ impl Voucher {
     }
 
     /// What the gateway sends to vouch for a caller: the secret, followed by the stamp of the caller's password if it has shown one.
-    pub(crate) fn proof(&self, stamp: Option<&[u8]>) -> Vec<u8> {
+    pub fn proof(&self, stamp: Option<&[u8]>) -> Vec<u8> {
         [self.secret(), stamp.unwrap_or_default()].concat()
     }
 
     /// Checks a [`proof`](Self::proof). Returns its stamp, which may be empty, or `None` if the secret is wrong.
-    pub(crate) fn check_proof<'a>(&self, proof: &'a [u8]) -> Option<&'a [u8]> {
+    pub fn check_proof<'a>(&self, proof: &'a [u8]) -> Option<&'a [u8]> {
         let (secret, stamp) = proof.split_at_checked(SECRET_BYTES)?;
         self.is_known_by(secret).then_some(stamp)
     }
 
     /// The login mode that the shards enforce. They check every request themselves, so the gateway may learn of a change late.
-    pub(crate) fn demand(&self) -> Demand {
+    pub fn demand(&self) -> Demand {
         Demand::of_number(self.demand.load(SeqCst))
     }
 
     /// The shards enforce this login mode from now on.
-    pub(crate) fn set_demand(&self, demand: Demand) {
+    pub fn set_demand(&self, demand: Demand) {
         self.demand.store(demand as u8, SeqCst);
     }
 
     /// A shard has applied the change of a password.
-    pub(crate) fn note_password_change(&self) {
+    pub fn note_password_change(&self) {
         self.password_changes.fetch_add(1, SeqCst);
     }
 
     /// Rises with every change of a password, so that the gateway knows when its cache is stale.
-    pub(crate) fn password_changes(&self) -> u64 {
+    pub fn password_changes(&self) -> u64 {
         self.password_changes.load(SeqCst)
     }
 
@@ -79,7 +79,7 @@ impl Voucher {
     }
 
     /// Stands for these texts, and tells nobody else which they are.
-    pub(crate) fn digest(&self, texts: &[&[u8]]) -> hmac::Tag {
+    pub fn digest(&self, texts: &[&[u8]]) -> hmac::Tag {
         let mut context = hmac::Context::with_key(&self.key());
         for text in texts {
             context.update(&(text.len() as u64).to_le_bytes());

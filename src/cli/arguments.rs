@@ -1,34 +1,28 @@
 //! What stands on the command line, apart from the arguments of single commands.
 
 use std::ffi::OsString;
-use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
-use ringmain_client::driver::PORT_DEFAULT;
-use ringmain_client::{Endpoint, Security};
+use clap::{Args, Parser, Subcommand};
+use ringmain_commands::acl::AclVerb;
+use ringmain_commands::common::Format;
+use ringmain_commands::group::GroupVerb;
+use ringmain_commands::plan::PlanVerb;
+use ringmain_commands::quota::QuotaVerb;
+use ringmain_commands::topic::TopicVerb;
+use ringmain_commands::txn::TxnVerb;
+use ringmain_commands::user::UserVerb;
 use tracing_subscriber::filter::Targets;
 
-use super::acl::AclVerb;
 use super::bench::BenchVerb;
-use super::cluster::ClusterVerb;
 use super::completions::CompletionsArguments;
 use super::config::ConfigVerb;
 use super::debug::DebugVerb;
 use super::demo::DemoArguments;
-use super::encryption::TlsArguments;
-use super::failure::Failure;
 use super::generate::GenerateVerb;
-use super::group::GroupVerb;
-use super::login::LoginArguments;
+use super::local_cluster::ClusterVerb;
 use super::not_yet::NotYet;
-use super::plan::PlanVerb;
-use super::quota::QuotaVerb;
 use super::serve::ServeArguments;
-use super::time::parse_duration;
-use super::topic::TopicVerb;
 use super::tune::TuneVerb;
-use super::txn::TxnVerb;
-use super::user::UserVerb;
 
 /// A durable message broker with one shard per core: every acknowledged record is on stable storage.
 #[derive(Debug, Parser)]
@@ -52,15 +46,6 @@ pub(super) struct OutputArguments {
     /// How it is logged.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text, help_heading = "Output")]
     pub(super) log_format: Format,
-}
-
-/// The forms of results, errors and logs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Format {
-    /// For people.
-    Text,
-    /// For programs: one document, or one object a line.
-    Json,
 }
 
 #[derive(Debug, Subcommand)]
@@ -153,42 +138,6 @@ pub(super) enum Command {
     NotYet(NotYet),
 }
 
-/// How to reach a broker.
-#[derive(Clone, Debug, Args)]
-pub(super) struct BrokerArguments {
-    /// Native address of the broker, or several separated by commas.
-    #[arg(
-        long,
-        env = "RINGMAIN_BROKER",
-        default_value = "127.0.0.1:7092",
-        value_name = "ADDR[,ADDR…]",
-        value_parser = parse_brokers
-    )]
-    pub(super) broker: String,
-    /// How long to wait for anything, in seconds or with a unit (500ms, 2m) [default: 30, to produce: 120].
-    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
-    pub(super) timeout: Option<Duration>,
-    #[command(flatten)]
-    pub(super) tls: TlsArguments,
-    #[command(flatten)]
-    pub(super) login: LoginArguments,
-}
-
-impl BrokerArguments {
-    /// A broker that this command has started itself.
-    pub(super) fn own(broker: String) -> Self {
-        Self { broker, timeout: None, tls: TlsArguments::default(), login: LoginArguments::default() }
-    }
-
-    /// What protects the connections, and who logs in on them.
-    ///
-    /// # Errors
-    /// When a file cannot be read, or is not what it should be.
-    pub(super) fn security(&self) -> Result<Security, Failure> {
-        self.login.add_to(self.tls.security()?)
-    }
-}
-
 /// Whether errors about the arguments themselves have to be JSON: asked before they could be parsed.
 pub(super) fn wants_json(arguments: &[OsString]) -> bool {
     let own = arguments.iter().take_while(|argument| *argument != "--");
@@ -203,49 +152,58 @@ pub(super) fn wants_json(arguments: &[OsString]) -> bool {
     false
 }
 
-/// Addresses, also as the URLs that `bench` takes from the same variable.
-pub(super) fn parse_brokers(text: &str) -> Result<String, String> {
-    let addresses = text.split(',').map(|address| {
-        let address = address.trim();
-        let address = address
-            .strip_prefix("ringmain://")
-            .map_or(address, |rest| rest.strip_suffix('/').unwrap_or(rest));
-        if address.contains("://") {
-            return Err(format!(
-                "{address:?} is not the address of a Ringmain broker: expected HOST:PORT or ringmain://HOST:PORT"
-            ));
-        }
-        Endpoint::parse(address, PORT_DEFAULT).map_err(|error| error.to_string())?;
-        Ok(address)
-    });
-    Ok(addresses.collect::<Result<Vec<_>, String>>()?.join(","))
-}
-
-pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
-    parse_duration(text).and_then(|timeout| {
-        if timeout.is_zero() { Err("must be more than 0".to_owned()) } else { Ok(timeout) }
-    })
-}
-
 /// A level, or directives such as `info,ringmain=debug`: a bare word that is no level would silence everything.
 fn parse_log_level(text: &str) -> Result<Targets, String> {
     const LEVELS: &[&str] = &["error", "warn", "info", "debug", "trace"];
     let is_directive =
         |part: &str| part.contains('=') || LEVELS.contains(&part.to_ascii_lowercase().as_str());
     match text.parse() {
-        Ok(targets) if text.split(',').all(is_directive) => Ok(targets),
+        Ok(targets) if text.split(',').all(is_directive) => Ok(with_moved_modules(targets)),
         _ => Err("expected error, warn, info, debug or trace".to_owned()),
     }
 }
 
+/// Lets directives for the modules of the former single crate, such as `ringmain::cluster=debug`, apply where that code is now.
+fn with_moved_modules(targets: Targets) -> Targets {
+    /// Prefixes that take the place of `ringmain::`. One that leads to no module matches nothing.
+    const CRATES: &[&str] = &[
+        "ringmain_",
+        "ringmain_node::",
+        "ringmain_coordinators::",
+        "ringmain_server::",
+        "ringmain_admin::",
+        "ringmain_access::",
+    ];
+    let modules = targets.iter().filter_map(|(target, level)| {
+        Some((target.strip_prefix("ringmain::")?.replace("::host", ""), level))
+    });
+    let moved: Vec<_> = modules
+        .flat_map(|(module, level)| CRATES.iter().map(move |prefix| (format!("{prefix}{module}"), level)))
+        .collect();
+    targets.with_targets(moved)
+}
+
 #[cfg(test)]
 mod tests {
+    use tracing::Level;
+
     use super::*;
 
     #[test]
-    fn a_broker_may_be_named_as_a_url() {
-        let brokers = parse_brokers("ringmain://a:1, b:2,ringmain://[::1]:3/");
-        assert_eq!(brokers.as_deref(), Ok("a:1,b:2,[::1]:3"));
-        assert!(parse_brokers("kafka://a:1").is_err() && parse_brokers("ringmain://").is_err());
+    fn log_directives_of_earlier_releases_select_the_same_code() {
+        let targets = parse_log_level(
+            "error,ringmain::serve::stop=info,ringmain::groups::host=info,ringmain::gateway=info",
+        )
+        .unwrap();
+        let enabled = [
+            "ringmain_server::serve::stop",
+            "ringmain_node::groups",
+            "ringmain_gateway::health",
+            "ringmain_server::boot",
+        ];
+        assert_eq!(
+            enabled.map(|target| targets.would_enable(target, &Level::INFO)),
+            [true, true, true, false]
+        );
     }
 }

@@ -2,10 +2,10 @@
 
 use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::{Shell, generate};
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::write_text;
 
 use super::arguments::Arguments;
-use super::failure::Failure;
-use super::output::write_text;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -2,45 +2,29 @@
 //!
 //! Results go to stdout, everything else to stderr. Exit codes: 0 fine, 1 failed, 2 not understood.
 
-mod acl;
 mod arguments;
 mod bench;
-mod clock;
-mod cluster;
 mod completions;
 mod config;
 mod debug;
 mod demo;
-mod encryption;
-mod escapes;
-mod failure;
 mod generate;
-mod group;
-mod login;
+mod local_cluster;
 mod not_yet;
-mod number;
-mod output;
-mod password;
-mod plan;
-mod quota;
 mod serve;
-mod session;
-mod size;
-mod time;
-mod topic;
 mod tracing_setup;
 mod tune;
-mod txn;
-mod user;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::{EXIT_USAGE, Failure};
+use ringmain_commands::{acl, group, plan, quota, topic, txn, user};
 
-use self::arguments::{Arguments, Command, Format, wants_json};
-use self::failure::{EXIT_USAGE, Failure};
+use self::arguments::{Arguments, Command, wants_json};
 
 /// Runs the command that `arguments` (the program's name first) ask for and returns the process's exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -73,7 +57,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Acl { verb } => acl::run(&verb, output.format),
         Command::Quota { verb } => quota::run(&verb, output.format),
         Command::Bench { verb } => bench::run(verb, output.format),
-        Command::Cluster { verb } => cluster::run(&verb, output.format),
+        Command::Cluster { verb } => local_cluster::run(&verb, output.format),
         Command::Config { verb } => config::run(&verb, output.format),
         Command::Completions(arguments) => completions::run(&arguments),
         Command::Generate { verb } => generate::run(&verb, output.format),

@@ -1,11 +1,10 @@
 //! What later versions understand: known here by name, so that it is told apart from a typo.
 
-use std::ffi::OsString;
-
-use clap::{Args, Subcommand};
+use clap::Subcommand;
+use ringmain_commands::common::Ignored;
+use ringmain_commands::topic::TopicVerb;
 
 use super::arguments::Command;
-use super::topic::TopicVerb;
 
 /// Nouns of later versions.
 #[derive(Debug, Subcommand)]
@@ -14,14 +13,6 @@ pub(super) enum NotYet {
     Mirror(Ignored),
     #[command(hide = true)]
     Dr(Ignored),
-}
-
-/// Whatever follows.
-#[derive(Debug, Args)]
-#[command(disable_help_flag = true, disable_version_flag = true)]
-pub(super) struct Ignored {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-    rest: Vec<OsString>,
 }
 
 /// What of a command is not in this version.

@@ -14,7 +14,18 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
+use ringmain_access::login::Demand;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::number::{parse_number, within};
+use ringmain_commands::session::check_descriptors;
+use ringmain_commands::size::parse_size;
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{
+    GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_with_room,
+};
 use ringmain_shard::store::UpkeepConfig;
+use ringmain_wire::plural::counted;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 
 use self::cluster::ClusterArguments;
@@ -22,23 +33,14 @@ use self::groups::GroupArguments;
 use self::logins::LoginArguments;
 use self::made_directories::MadeDirectories;
 use self::tls::{Guarded, TlsArguments};
-use super::arguments::Format;
 use super::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
 use super::config::keys::{
     find, parse_auto, parse_bool, parse_demand, parse_driver, parse_group_size, parse_groups_in_flight,
-    parse_number, parse_partitions, parse_path, parse_rate, parse_shards, parse_spin,
+    parse_partitions, parse_path, parse_rate, parse_shards, parse_spin,
 };
 use super::config::periods::parse_period;
 use super::config::{self, Values};
-use super::failure::Failure;
-use super::number::within;
-use super::session::check_descriptors;
-use super::size::parse_size;
-use crate::access::login::Demand;
 use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
-use crate::kafka::KafkaSettings;
-use crate::plural::counted;
-use crate::serve::{GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_with_room};
 
 pub(super) const NATIVE_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7092);
 pub(super) const NATIVE_SHARDS_DEFAULT: u16 = 7100;
@@ -384,16 +386,14 @@ fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     let (advertised_host, advertised_port) = values.get("listen.advertise", parse_advertised)?.unzip();
     let address = values.get("listen.kafka", parse_address_or_off)?;
     let node = tls::node(values)?;
-    let told = KafkaSettings {
-        advertised_host: match (advertised_host, address) {
-            (None, Some(address)) => cluster::kafka_host(values, node, address)?,
-            (host, _) => host,
-        },
-        advertised_port: advertised_port.flatten(),
-        auto_create_topics: values.get("topics.auto_create", parse_bool)?,
-        partitions: values.get("topics.partitions", parse_partitions)?,
-        ..KafkaSettings::default()
+    let mut told = KafkaSettings::default();
+    told.advertised_host = match (advertised_host, address) {
+        (None, Some(address)) => cluster::kafka_host(values, node, address)?,
+        (host, _) => host,
     };
+    told.advertised_port = advertised_port.flatten();
+    told.auto_create_topics = values.get("topics.auto_create", parse_bool)?;
+    told.partitions = values.get("topics.partitions", parse_partitions)?;
     let setup = match tls::of(values)?.and(values.get("listen.kafka_tls", parse_address_or_off)?) {
         Some(with_tls) => {
             // A port that clients are told is that of the plain listener, if there is one.
@@ -402,7 +402,8 @@ fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
                 None => cluster::kafka_host(values, node, with_tls)?,
                 host => host.clone(),
             };
-            let told = KafkaSettings { advertised_host, advertised_port, ..told.clone() };
+            let mut told = told.clone();
+            (told.advertised_host, told.advertised_port) = (advertised_host, advertised_port);
             setup.with_kafka_tls(with_tls, !values.is_set("listen.kafka_tls"), told)
         }
         None => setup,

@@ -2,12 +2,13 @@
 
 use std::io::{self, IsTerminal};
 
+use ringmain_commands::common::Format;
 use tracing::subscriber::set_global_default;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt;
 use tracing_subscriber::prelude::*;
 
-use super::arguments::{Format, OutputArguments};
+use super::arguments::OutputArguments;
 
 /// Installs the subscriber; `serving`: the process is a broker, whose log is read, and not a command.
 pub(super) fn install(output: &OutputArguments, serving: bool) {

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringmain_access::vouching::GATEWAY_NAME;
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use tokio::sync::OnceCell;
-
-use crate::access::vouching::GATEWAY_NAME;
 
 /// How long a question to the broker may take.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(10);

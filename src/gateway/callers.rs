@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use ringmain_access::vouching::Voucher;
 use ringmain_client::{Security, Tls};
 use ringmain_wire::native::vouching::{Hidden, VouchRequest, VouchedCaller};
 use tokio::sync::watch;
@@ -18,7 +19,6 @@ use super::connections::Party;
 use super::messages::{Producers, Ways};
 use super::problem::Problem;
 use super::traffic::now;
-use crate::access::vouching::Voucher;
 
 /// Callers without a request whose connections are kept. There are as many others as there are requests.
 const IDLE_MAX: usize = 64;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use ringmain_admin::consumers::open_transactions;
+use ringmain_admin::documents::{HealthDocument, HotDocument, InfoDocument, answers};
 use ringmain_client::Client;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::hot::HotRequest;
@@ -16,8 +18,6 @@ use super::callers::By;
 use super::live::{self, Watching};
 use super::problem::Problem;
 use super::{App, traffic};
-use crate::consumers::open_transactions;
-use crate::documents::{HealthDocument, HotDocument, InfoDocument, answers};
 
 /// What rates are measured over at least.
 const MEASURED_OVER: Duration = Duration::from_secs(1);

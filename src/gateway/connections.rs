@@ -11,11 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ringmain_access::throttle::network_of;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::problem::Problem;
-use crate::access::throttle::network_of;
 
 /// Connections that are accepted beyond the limit of admitted ones.
 pub(super) const SPARE: usize = 16;
@@ -215,7 +215,7 @@ mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
-    use crate::gateway::traffic::now;
+    use crate::traffic::now;
 
     const ADMITTED_MAX: usize = 4;
 

@@ -3,6 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ringmain_access::certificates::UserRules;
+use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech, WrongPorts};
+use ringmain_tls::Tls;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -12,9 +15,6 @@ use super::link::Link;
 use super::server::{HEAD_WITHIN, Sender, closed};
 use super::socket::{self, Socket};
 use super::traffic;
-use crate::access::certificates::UserRules;
-use crate::tls::Tls;
-use crate::wrong_port::{KNOWN_BY_BYTES, Speech, WrongPorts};
 
 /// How long a client may take from its first byte until both have agreed on keys.
 const AGREED_WITHIN: Duration = Duration::from_secs(10);
@@ -114,6 +114,9 @@ mod tests {
     use axum::Router;
     use axum::extract::Extension;
     use axum::routing::get;
+    use ringmain_tls::TlsSettings;
+    use ringmain_tls::testing::{Desk, now, someone};
+    use ringmain_wire::ids::NodeId;
     use rustls::ClientConfig;
     use rustls::pki_types::ServerName;
     use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -121,10 +124,7 @@ mod tests {
     use tokio_rustls::client::TlsStream;
 
     use super::*;
-    use crate::gateway::server::serve;
-    use crate::tls::TlsSettings;
-    use crate::tls::testing::{Desk, now, someone};
-    use ringmain_wire::ids::NodeId;
+    use crate::server::serve;
 
     const ASKED: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
 

@@ -127,15 +127,15 @@ mod tests {
 
     use axum::routing::{get, post};
     use futures_core::Stream;
+    use ringmain_access::wrong_port::WrongPorts;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
     use tokio::sync::{mpsc, watch};
     use tokio::time::timeout;
 
     use super::*;
-    use crate::gateway::entrance::Entrance;
-    use crate::gateway::server::serve;
-    use crate::wrong_port::WrongPorts;
+    use crate::entrance::Entrance;
+    use crate::server::serve;
 
     const CONNECTIONS_MAX: usize = 4;
 

@@ -8,14 +8,13 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use ringmain_client::{Client, ClientError};
+use ringmain_metadata::health::{NO_LEASE, rollout_waits_for};
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::messages::StatsResponse;
 use tokio::time::{sleep, timeout};
 
 use super::App;
 use super::problem::Problem;
-use crate::cluster::fence::NO_LEASE;
-use crate::cluster::rollout;
 
 /// A node that takes longer for the smallest question is not ready. An election takes less.
 const READY_WITHIN: Duration = Duration::from_secs(2);
@@ -98,7 +97,7 @@ fn wants_in_sync(uri: &Uri) -> Result<bool, Problem> {
 /// Why no node may be stopped now.
 fn find_rollout_obstacle(stats: &StatsResponse) -> Option<String> {
     let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-    let nodes: BTreeSet<_> = counters.filter_map(rollout::node_of).collect();
+    let nodes: BTreeSet<_> = counters.filter_map(rollout_waits_for).collect();
     let nodes: Vec<String> = nodes.iter().map(|node| format!("node {node}")).collect();
     (!nodes.is_empty()).then(|| {
         format!(

@@ -8,6 +8,8 @@ use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use ringmain_access::login::Demand;
+use ringmain_access::vouching::Voucher;
 
 use super::App;
 use super::callers::{By, Caller, Who};
@@ -18,8 +20,6 @@ use super::passwords::{Basic, Passwords, Right, refusal};
 use super::problem::Problem;
 use super::server::Sender;
 use super::traffic::{is_probe, now};
-use crate::access::login::Demand;
-use crate::access::vouching::Voucher;
 
 /// How requests say whom they come from.
 #[derive(Debug)]

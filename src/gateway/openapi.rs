@@ -89,9 +89,10 @@ fn reason(status: u16) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_admin::documents::Schema;
+
     use super::*;
-    use crate::documents::Schema;
-    use crate::gateway::query::Parameter;
+    use crate::query::Parameter;
 
     const DAYS: &[Parameter] = &[Parameter { name: "days", what: "How long.", schema: u32::schema }];
 

@@ -10,6 +10,8 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ringmain_access::throttle::REJECTION_DELAY;
+use ringmain_access::vouching::Voucher;
 use ringmain_client::{Client, ErrorCode};
 use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse, Hidden};
 use serde::Deserialize;
@@ -20,8 +22,6 @@ use super::clock::monotonic;
 use super::problem::Problem;
 use super::server::Sender;
 use super::traffic::now;
-use crate::access::throttle::REJECTION_DELAY;
-use crate::access::vouching::Voucher;
 
 /// For how long nobody asks whether a password still is the right one, unless some password changes.
 const RIGHT_FOR: Duration = Duration::from_secs(1);

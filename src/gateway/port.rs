@@ -16,7 +16,7 @@ const TAKEN_WITHIN_MS: u32 = 120_000;
 
 /// A port that is taken and does not listen yet.
 #[derive(Debug)]
-pub(crate) struct Port {
+pub struct Port {
     socket: OwnedFd,
     address: SocketAddr,
     /// Whether any other port will do.
@@ -28,7 +28,7 @@ impl Port {
     ///
     /// # Errors
     /// What the operating system says.
-    pub(crate) fn bind(address: SocketAddr, or_any: bool) -> io::Result<Self> {
+    pub fn bind(address: SocketAddr, or_any: bool) -> io::Result<Self> {
         match Self::bind_exactly(address) {
             Ok((socket, address)) => Ok(Self { socket, address, or_any }),
             Err(error) if or_any && error.kind() == io::ErrorKind::AddrInUse => {
@@ -53,7 +53,7 @@ impl Port {
     }
 
     /// What was taken.
-    pub(crate) const fn address(&self) -> SocketAddr {
+    pub const fn address(&self) -> SocketAddr {
         self.address
     }
 

@@ -109,8 +109,9 @@ fn decode(text: &str) -> Result<String, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_admin::documents::Schema;
+
     use super::*;
-    use crate::documents::Schema;
 
     const KNOWN: &[Parameter] = &[
         Parameter { name: "a", what: "", schema: String::schema },

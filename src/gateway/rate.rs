@@ -64,7 +64,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::gateway::traffic;
+    use crate::traffic;
 
     fn client(number: usize) -> IpAddr {
         Ipv4Addr::from(u32::try_from(number).unwrap()).into()

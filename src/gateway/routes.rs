@@ -6,6 +6,10 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
+use ringmain_admin::documents::{
+    DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument,
+    HealthDocument, HotDocument, InfoDocument, Schema, SeekDocument, TopicDocument, TopicsDocument,
+};
 use serde_json::Value;
 
 use super::cluster::RatesDocument;
@@ -17,10 +21,6 @@ use super::problem::Problem;
 use super::query::Parameter;
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
 use super::{App, cluster, console, health, metrics, openapi, traffic};
-use crate::documents::{
-    DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument,
-    HealthDocument, HotDocument, InfoDocument, Schema, SeekDocument, TopicDocument, TopicsDocument,
-};
 
 /// The type of most bodies.
 pub(super) const JSON: &str = "application/json";

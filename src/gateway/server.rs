@@ -160,10 +160,10 @@ pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
 mod tests {
     use std::net::SocketAddr;
 
+    use ringmain_access::wrong_port::WrongPorts;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::wrong_port::WrongPorts;
 
     async fn ask(address: SocketAddr, request: &[u8]) -> Vec<u8> {
         let mut client = TcpStream::connect(address).await.unwrap();

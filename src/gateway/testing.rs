@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ringmain_access::wrong_port::ClientPorts;
 use ringmain_client::{Client, ClientConfig, CreateTopicRequest, ProduceRecord, ProducerConfig};
+use ringmain_server::serve::{Beside, ServeOptions};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::callers::{Caller, Who};
 use super::{App, GatewayOptions};
-use crate::serve::{Beside, ServeOptions};
-use crate::wrong_port::ClientPorts;
 
 /// It has one partition.
 pub(super) const TOPIC: &str = "orders";
@@ -29,7 +29,7 @@ pub(super) struct Stand {
 impl Stand {
     pub(super) fn start() -> Self {
         // Not the system's: it may be in memory.
-        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/target")).unwrap();
+        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
         let node = Beside::start(ServeOptions::small(directory.path().to_owned(), 1)).unwrap();
         let (closing, is_closing) = watch::channel(false);
         let options = GatewayOptions {

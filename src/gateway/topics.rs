@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use ringmain_admin::documents::{DeletedDocument, Ends, Schema, TopicDocument, TopicsDocument, requests};
 use ringmain_client::{
     AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, TopicDescription,
 };
@@ -19,7 +20,6 @@ use super::callers::By;
 use super::live::{self, Watching};
 use super::problem::Problem;
 use super::query::{Parameter, Query};
-use crate::documents::{DeletedDocument, Ends, Schema, TopicDocument, TopicsDocument, requests};
 
 /// Those of `GET /v1/topics`.
 pub(super) const LIST: &[Parameter] =

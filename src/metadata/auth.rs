@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_access::login::Demand;
 use ringmain_wire::ids::{NodeId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::Change;
-use crate::access::login::Demand;
 
 /// The reserved id under which the settings are a [`Change::AlterTopic`]: that enum is public, and cannot gain a variant.
-pub(crate) const AUTH_SETTINGS: TopicId = TopicId([0xfb; 16]);
+pub const AUTH_SETTINGS: TopicId = TopicId([0xfb; 16]);
 
 /// The nodes whose setting is not `off`. A cluster without logins has none, and so never writes the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AuthSettings(BTreeMap<NodeId, Demand>);
+pub struct AuthSettings(BTreeMap<NodeId, Demand>);
 
 impl AuthSettings {
     /// Reads a record. A mode that this release does not know counts as the strictest.
@@ -26,7 +26,7 @@ impl AuthSettings {
     }
 
     /// The record that replaces all settings with these.
-    pub(crate) fn change(&self) -> Change {
+    pub fn change(&self) -> Change {
         let entry = |(node, demand): (&NodeId, &Demand)| ConfigEntry {
             key: node.to_string(),
             value: demand.name().to_owned(),
@@ -35,12 +35,12 @@ impl AuthSettings {
     }
 
     /// The login mode of the cluster.
-    pub(crate) fn demand(&self) -> Demand {
+    pub fn demand(&self) -> Demand {
         self.0.values().copied().max().unwrap_or_default()
     }
 
     /// The nodes that the login mode of the cluster comes from.
-    pub(crate) fn strictest(&self) -> impl Iterator<Item = NodeId> {
+    pub fn strictest(&self) -> impl Iterator<Item = NodeId> {
         let demand = self.demand();
         self.0.iter().filter(move |(_, own)| **own == demand).map(|(&node, _)| node)
     }
@@ -48,7 +48,7 @@ impl AuthSettings {
     /// The settings as they should be, given the `members` and the setting that each has `reported`, if it has.
     ///
     /// A node that has left keeps its entry until a member is as strict: taking a node out never opens the cluster.
-    pub(crate) fn updated(&self, members: &[NodeId], reported: impl Fn(NodeId) -> Option<Demand>) -> Self {
+    pub fn updated(&self, members: &[NodeId], reported: impl Fn(NodeId) -> Option<Demand>) -> Self {
         let setting = |&node: &NodeId| Some((node, reported(node).or_else(|| self.0.get(&node).copied())?));
         let mut updated =
             Self(members.iter().filter_map(setting).filter(|(_, demand)| *demand != Demand::Off).collect());
@@ -62,11 +62,10 @@ impl AuthSettings {
 
 #[cfg(test)]
 mod tests {
-    use Demand::{Off, Optional, Required};
-
     use super::*;
-    use crate::metadata::catalog::Catalog;
-    use crate::metadata::level::Level;
+    use crate::catalog::Catalog;
+    use crate::level::Level;
+    use Demand::{Off, Optional, Required};
 
     /// Members report their settings, and the record goes through the log.
     fn report(catalog: &mut Catalog, members: &[(u32, Option<Demand>)]) -> Demand {

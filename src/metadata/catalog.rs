@@ -12,19 +12,16 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use super::auth::{AUTH_SETTINGS, AuthSettings};
 pub use super::change::{Change, UnreadableChange};
+use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
+use ringmain_access::permissions::Permissions;
+use ringmain_access::quotas::Quotas;
+use ringmain_access::users::Users;
+use ringmain_wire::plural::agreeing;
+
 use super::config::{SettingsInForce, TopicSettings};
 use super::controller::REPLICATION_FACTOR_DEFAULT;
 use super::layout::{Layout, Places};
 use super::level::Level;
-use crate::access::permissions::Permissions;
-use crate::access::quotas::Quotas;
-use crate::access::users::Users;
-use crate::groups::OFFSETS_TOPIC;
-use crate::plural::agreeing;
-use crate::transactions::TRANSACTIONS_TOPIC;
-
-/// Names of topics that keep what the broker itself has to remember.
-const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
 /// Topics of which it is remembered that they were deleted.
 const DELETED_MAX: usize = 1_000;
@@ -41,7 +38,7 @@ pub struct Topic {
     /// Replicas of its first partition.
     pub replication_factor: u16,
     /// It has few only for want of nodes, and gets more as soon as there are enough.
-    pub(crate) wants_copies: bool,
+    pub wants_copies: bool,
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
     /// What they mean: read when they change, because every batch asks for them.
@@ -49,7 +46,7 @@ pub struct Topic {
     /// The log has some of them only as changes of consumer groups.
     pub(super) has_group_changes: bool,
     /// Where its partitions are.
-    pub(crate) places: Places,
+    pub places: Places,
 }
 
 impl Topic {
@@ -80,7 +77,7 @@ impl Topic {
     }
 
     /// Why it takes no records with acks=all, whichever nodes are there: more copies have to be in sync than it has. For people.
-    pub(crate) fn in_sync_problem(&self) -> Option<String> {
+    pub fn in_sync_problem(&self) -> Option<String> {
         let (needed, copies) = (self.min_insync_replicas(), u32::from(self.replication_factor));
         let name = &self.name;
         (needed > copies).then(|| {
@@ -100,7 +97,7 @@ impl Topic {
     }
 
     /// As [`Catalog::copies`].
-    pub(crate) fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
+    pub fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.places.copies(index)
     }
 
@@ -109,11 +106,6 @@ impl Topic {
         self.settings = SettingsInForce::of(&self.configs);
         self.has_group_changes = false;
     }
-}
-
-/// Whether the broker keeps something of its own under this name.
-pub(crate) fn is_internal(topic: &str) -> bool {
-    INTERNAL_TOPICS.contains(&topic)
 }
 
 /// What a change means for partitions.
@@ -159,7 +151,7 @@ impl Catalog {
     }
 
     /// Whether a topic is known to be gone, and not only unknown.
-    pub(crate) fn was_deleted(&self, id: TopicId) -> bool {
+    pub fn was_deleted(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }
 
@@ -220,7 +212,7 @@ impl Catalog {
     }
 
     /// Whether clients have to log in.
-    pub(crate) const fn auth(&self) -> &AuthSettings {
+    pub const fn auth(&self) -> &AuthSettings {
         &self.auth
     }
 

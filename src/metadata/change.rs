@@ -1,5 +1,10 @@
 //! Changes of metadata, as the metadata log holds them.
 
+use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
+use ringmain_access::permissions::AlterAcls;
+use ringmain_access::quotas::AlterQuota;
+use ringmain_access::scram::Credentials;
+use ringmain_access::users::{Secret, User, credentials_of, kept_of, mechanism_of, number_of};
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
@@ -15,11 +20,6 @@ use super::config::has_empty_policy;
 use super::layout::LayoutChange;
 use super::layout::availability::UNAVAILABLE;
 use super::level::Level;
-use crate::access::permissions::AlterAcls;
-use crate::access::quotas::AlterQuota;
-use crate::access::scram::Credentials;
-use crate::access::users::{Secret, User, credentials_of, kept_of, mechanism_of, number_of};
-use crate::transactions::TRANSACTIONS_TOPIC;
 
 /// One decided change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub enum Change {
         name: String,
         /// All of it; one that [is gone](User::is_gone) is none any more.
         user: User,
-        /// The [secret](crate::access::users::Users) that goes with it.
+        /// The [secret](ringmain_access::users::Users) that goes with it.
         secret: Secret,
     },
     /// Permissions are like that from now on.

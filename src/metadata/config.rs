@@ -12,7 +12,7 @@ use ringmain_wal::commit::FlushBound;
 use ringmain_wire::batch::TimestampType;
 use ringmain_wire::native::messages::ConfigEntry;
 
-pub(crate) use differences::difference;
+pub use differences::difference;
 use known_keys::{Expected, LONG_MAX, SETTINGS, Setting, WITHOUT_EFFECT};
 use nearest::nearest;
 
@@ -83,9 +83,9 @@ pub struct TopicSettings {
 }
 
 /// Kafka's name for the number of copies that have to be in sync.
-pub(crate) const IN_SYNC_MIN: &str = "min.insync.replicas";
+pub const IN_SYNC_MIN: &str = "min.insync.replicas";
 /// A key that Kafka takes and lists only for topics that have set it.
-pub(crate) const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
+pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
 /// Kafka's names for how long compaction leaves records alone, and when it takes them at the latest.
@@ -244,7 +244,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
 
 /// A value as it is stored. Kafka also takes white space around values, and Java's other ways to write numbers, which earlier releases
 /// of this broker would take for an unset value.
-pub(crate) fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
+pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
     if key == DIRTY_RATIO {
         let number = value.strip_suffix(['d', 'D', 'f', 'F']).filter(|number| number.parse::<f64>().is_ok());

@@ -14,24 +14,23 @@ use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
-pub(crate) use self::settings::check_alter;
+pub use self::settings::check_alter;
+use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use ringmain_access::permissions::AlterAcls;
+use ringmain_access::quotas::AlterQuota;
+use ringmain_access::users::AlterUser;
+use ringmain_wire::plural::{agreeing, counted};
+
 use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
-use super::catalog::{Catalog, Change, Topic, is_internal};
+use super::catalog::{Catalog, Change, Topic};
 use super::config;
 use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
-use crate::access::permissions::AlterAcls;
-use crate::access::quotas::AlterQuota;
-use crate::access::users::AlterUser;
-use crate::groups::OFFSETS_TOPIC;
-use crate::groups::host::offsets_topic;
-use crate::host::mail::RequestNumber;
-use crate::plural::{agreeing, counted};
-use crate::transactions::TRANSACTIONS_TOPIC;
+use crate::offsets_topic::offsets_topic;
 
 /// Longest topic name, Kafka's own.
-pub(crate) const NAME_BYTES_MAX: usize = 249;
+pub const NAME_BYTES_MAX: usize = 249;
 /// Most partitions of one topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
 
@@ -44,7 +43,7 @@ pub(crate) fn nodes(catalog: &Catalog) -> u16 {
 }
 
 /// Replicas a partition of a topic that is created now without a word about them.
-pub(crate) fn replicas_by_default(catalog: &Catalog) -> u16 {
+pub fn replicas_by_default(catalog: &Catalog) -> u16 {
     nodes(catalog).min(REPLICATION_FACTOR_DEFAULT)
 }
 
@@ -76,7 +75,7 @@ pub enum Command {
 
 impl Command {
     /// Whether asking twice does the same as asking once, and gives the same answer.
-    pub(crate) fn is_repeatable(&self) -> bool {
+    pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Alter(_)
             | Self::ProducerIds { .. }
@@ -90,7 +89,7 @@ impl Command {
     }
 
     /// Why no client may ask for it.
-    pub(crate) fn refuse_to_clients(&self) -> Option<Refusal> {
+    pub fn refuse_to_clients(&self) -> Option<Refusal> {
         let name = match self {
             Self::Create(create) => &create.name,
             Self::Alter(alter) if alter.is_of_groups() => return None,
@@ -249,7 +248,7 @@ impl Controller {
     }
 
     /// Stops deciding until this is called with `None`, which happens at `until` at the latest.
-    pub(crate) fn set_paused(&mut self, until: Option<Mono>) {
+    pub fn set_paused(&mut self, until: Option<Mono>) {
         self.paused_until = until;
     }
 
@@ -478,7 +477,7 @@ fn known<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Refusal> {
 
 /// For whoever asked a controller that was lost before it answered. Programs that asked again by themselves would be told that their own
 /// topic exists.
-pub(crate) fn outcome_unknown() -> Refusal {
+pub fn outcome_unknown() -> Refusal {
     let message = "the cluster lost its controller meanwhile, and the change may have been made; look before you repeat it";
     Refusal { reason: Reason::TimedOut, message: message.to_owned() }
 }
@@ -492,7 +491,7 @@ pub fn unknown_topic(name: &str) -> Refusal {
 }
 
 /// Whether a topic may have that name.
-pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
+pub fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if !name.is_empty()
         && name.len() <= NAME_BYTES_MAX
@@ -516,6 +515,9 @@ fn check_partitions(partitions: u32) -> Result<(), Refusal> {
     let message = format!("a topic has 1 to {PARTITIONS_MAX} partitions, not {partitions}");
     Err(Refusal { reason: Reason::InvalidPartitions, message })
 }
+
+/// Numbers a request among those of the shard that sent it.
+pub type RequestNumber = u64;
 
 #[cfg(test)]
 #[path = "controller_tests.rs"]

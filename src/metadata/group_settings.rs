@@ -5,27 +5,28 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::{Catalog, Change, Topic};
 use super::controller::AlterTopic;
 use super::level::Level;
-use crate::groups::{GroupSettings, OFFSETS_TOPIC, OwnTimes};
+use crate::coordinator_settings::{GroupSettings, OwnTimes};
 
 /// As much of a value a message repeats.
 const VALUE_CHARS_TOLD_MAX: usize = 64;
 
 /// A time that a group can have for itself.
 #[derive(Debug)]
-pub(crate) struct GroupSetting {
+pub struct GroupSetting {
     /// Kafka's key.
-    pub(crate) key: &'static str,
+    pub key: &'static str,
     /// What it can be, in milliseconds: Kafka's own limits.
     range: RangeInclusive<i32>,
     /// What groups have that have not set it.
-    pub(crate) of_all: fn(&GroupSettings) -> Duration,
+    pub of_all: fn(&GroupSettings) -> Duration,
     /// For people.
-    pub(crate) about: &'static str,
+    pub about: &'static str,
 }
 
 const HEARTBEAT_INTERVAL: GroupSetting = GroupSetting {
@@ -42,7 +43,7 @@ const SESSION_TIMEOUT: GroupSetting = GroupSetting {
 };
 
 /// All of them.
-pub(crate) const GROUP_SETTINGS: &[GroupSetting] = &[HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
+pub const GROUP_SETTINGS: &[GroupSetting] = &[HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
 
 impl GroupSetting {
     /// Whether a group can have that value; in Kafka's words, which its tools print.
@@ -66,7 +67,7 @@ impl GroupSetting {
 }
 
 /// The key under which the topic has the setting of a group. No setting has a colon in its name.
-pub(crate) fn stored_key(key: &str, group: &str) -> String {
+pub fn stored_key(key: &str, group: &str) -> String {
     format!("{key}:{group}")
 }
 
@@ -77,7 +78,7 @@ pub(super) fn find_stored<'a>(topic: &str, key: &'a str) -> Option<(&'static Gro
 }
 
 /// The group whose setting is stored under this key of a topic, if any.
-pub(crate) fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
+pub fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
     find_stored(topic, key).map(|(_, group)| group)
 }
 
@@ -119,26 +120,26 @@ impl Topic {
 
 impl Catalog {
     /// Settings of all groups in the one way that every version reads, if the log does not have them so.
-    pub(crate) fn group_settings(&self) -> Option<Change> {
+    pub fn group_settings(&self) -> Option<Change> {
         let topic = self.by_name(OFFSETS_TOPIC).filter(|topic| topic.has_group_changes)?;
         let entry = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
         Some(Change::AlterTopic { id: topic.id, configs: topic.configs.iter().map(entry).collect() })
     }
 
     /// What a group has set.
-    pub(crate) fn group_setting(&self, group: &str, setting: &GroupSetting) -> Option<&str> {
+    pub fn group_setting(&self, group: &str, setting: &GroupSetting) -> Option<&str> {
         let topic = self.by_name(OFFSETS_TOPIC)?;
         topic.configs.get(&stored_key(setting.key, group)).map(String::as_str)
     }
 
     /// The groups that have set something.
-    pub(crate) fn groups_with_settings(&self) -> BTreeSet<&str> {
+    pub fn groups_with_settings(&self) -> BTreeSet<&str> {
         let keys = self.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.configs.keys());
         keys.filter_map(|key| Some(find_stored(OFFSETS_TOPIC, key)?.1)).collect()
     }
 
     /// The times of a group.
-    pub(crate) fn times_of_group(&self, group: &str) -> OwnTimes {
+    pub fn times_of_group(&self, group: &str) -> OwnTimes {
         let time = |setting| self.group_setting(group, setting)?.parse().ok().map(Duration::from_millis);
         OwnTimes { heartbeat_every: time(&HEARTBEAT_INTERVAL), session_timeout: time(&SESSION_TIMEOUT) }
     }
@@ -149,7 +150,7 @@ mod tests {
     use ringmain_wire::ids::{ShardId, TopicId};
 
     use super::*;
-    use crate::metadata::controller::{Command, Controller, Origin, Step};
+    use crate::controller::{Command, Controller, Origin, Step};
 
     fn timeout_of(group: &str, value: &str) -> ConfigEntry {
         ConfigEntry { key: stored_key(SESSION_TIMEOUT.key, group), value: value.to_owned() }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use ringmain_access::permissions::{ACLS_MAX, Acl, AlterAcls};
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
 use super::controller::{Decided, Refusal};
 use super::level::Level;
 use super::users::too_early;
-use crate::access::permissions::{ACLS_MAX, Acl, AlterAcls};
 
 /// Permissions that one change may name: all of it is one record.
-pub(crate) const CHANGED_MAX: usize = 2_000;
+pub const CHANGED_MAX: usize = 2_000;
 
 /// What is logged for permissions to become as asked for.
 pub(super) fn alter(
@@ -57,9 +57,10 @@ pub(super) fn alter(
 
 #[cfg(test)]
 mod tests {
+    use ringmain_access::permissions::{Caller, Kind, Operation, Resource};
+    use ringmain_access::users::{Secret, User};
+
     use super::*;
-    use crate::access::permissions::{Caller, Kind, Operation, Resource};
-    use crate::access::users::{Secret, User};
 
     fn acl(operation: Operation) -> Acl {
         Acl {

@@ -1,14 +1,14 @@
 //! Decides on quotas.
 
+use ringmain_access::quotas::{AlterQuota, ENTITIES_MAX};
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
 use super::controller::{Decided, Refusal};
 use super::level::Level;
-use crate::access::quotas::{AlterQuota, ENTITIES_MAX};
 
 /// Nodes of an older release would limit nobody.
-pub(crate) fn too_early() -> Refusal {
+pub fn too_early() -> Refusal {
     let message = "there can be quotas once every node of the cluster runs this release; `ringmain cluster info` names those that do not";
     Refusal { reason: Reason::Unsupported, message: message.to_owned() }
 }
@@ -44,8 +44,9 @@ pub(super) fn alter(
 
 #[cfg(test)]
 mod tests {
+    use ringmain_access::quotas::testing::change;
+
     use super::*;
-    use crate::access::quotas::tests::change;
 
     #[test]
     fn a_change_is_logged_once_and_not_before_every_node_reads_it() {

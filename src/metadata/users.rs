@@ -1,17 +1,17 @@
 //! Decides on users.
 
+use ringmain_access::permissions::{ANONYMOUS, ANY};
+use ringmain_access::scram::Credentials;
+use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name};
 use ringmain_client::scram::Mechanism;
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
 use super::controller::{Decided, Refusal};
 use super::level::Level;
-use crate::access::permissions::{ANONYMOUS, ANY};
-use crate::access::scram::Credentials;
-use crate::access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name};
 
 /// Nodes of an older release would serve people without asking who they are.
-pub(crate) fn too_early() -> Refusal {
+pub fn too_early() -> Refusal {
     let message = "there can be users and permissions once every node of the cluster runs this release; `ringmain cluster info` names those that do not";
     Refusal { reason: Reason::Unsupported, message: message.to_owned() }
 }
@@ -91,8 +91,9 @@ fn warn_of_side_effects(catalog: &Catalog, request: &AlterUser, after: &User) {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_access::users::Secret;
+
     use super::*;
-    use crate::access::users::Secret;
 
     fn login(password: &str) -> Vec<(Mechanism, Option<Credentials>)> {
         let mechanism = Mechanism::Sha256;

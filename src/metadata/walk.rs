@@ -6,21 +6,21 @@ use super::catalog::{Catalog, Topic};
 
 /// How far it has led, by name.
 #[derive(Debug)]
-pub(crate) struct TopicWalk(Bound<String>);
+pub struct TopicWalk(Bound<String>);
 
 impl TopicWalk {
     /// Through all.
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         Self(Bound::Unbounded)
     }
 
     /// Only from that name on.
-    pub(crate) const fn from(name: String) -> Self {
+    pub const fn from(name: String) -> Self {
         Self(Bound::Included(name))
     }
 
     /// The next one.
-    pub(crate) fn next<'a>(&mut self, catalog: &'a Catalog) -> Option<&'a Topic> {
+    pub fn next<'a>(&mut self, catalog: &'a Catalog) -> Option<&'a Topic> {
         let from = self.0.as_ref().map(String::as_str);
         let topic = catalog.topics_from(from).next()?;
         match &mut self.0 {

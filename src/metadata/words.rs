@@ -1,16 +1,17 @@
 //! What a command changes, in words for the audit log. Values of settings and users are left out: they may be long, and some are secret.
 
+use ringmain_access::audit::Description;
+use ringmain_access::permissions::AlterAcls;
+use ringmain_access::quotas::AlterQuota;
+use ringmain_access::users::AlterUser;
+
 use super::catalog::Catalog;
 use super::controller::{AddPartitions, AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
-use crate::access::permissions::AlterAcls;
-use crate::access::quotas::AlterQuota;
-use crate::access::users::AlterUser;
-use crate::host::audit::Description;
 
 impl Command {
     /// What it changes; none if it changes nothing that a client has asked for.
-    pub(crate) fn describe(&self, catalog: &Catalog) -> Option<Description> {
+    pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,
             Self::ProducerIds { .. } => return None,

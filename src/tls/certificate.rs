@@ -27,10 +27,10 @@ pub fn node_of(certificate: &[u8]) -> Option<NodeId> {
 
 /// A certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Certificate {
+pub struct Certificate {
     pub(crate) subject: String,
     pub(crate) valid_from: Moment,
-    pub(crate) valid_until: Moment,
+    pub valid_until: Moment,
     /// Whether it may vouch for others.
     pub(crate) is_authority: bool,
     /// Whether it vouches for itself alone.
@@ -40,17 +40,17 @@ pub(crate) struct Certificate {
     /// The same for whoever connects.
     pub(super) is_for_clients: bool,
     /// Hosts, by name and address.
-    pub(crate) hosts: Vec<String>,
-    pub(crate) node: Option<NodeId>,
+    pub hosts: Vec<String>,
+    pub node: Option<NodeId>,
 }
 
 /// A point in time, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(pub(crate) i64);
+pub struct Moment(pub i64);
 
 impl Moment {
     /// Whole days until then, none once it is past.
-    pub(crate) fn days_from(self, now: Self) -> u64 {
+    pub fn days_from(self, now: Self) -> u64 {
         u64::try_from((self.0 - now.0) / DAY_SECONDS).unwrap_or(0)
     }
 }
@@ -72,7 +72,7 @@ impl fmt::Display for Moment {
 
 impl Certificate {
     /// The same of the first certificate in a file of text.
-    pub(crate) fn read_pem(file: &[u8]) -> Option<Self> {
+    pub fn read_pem(file: &[u8]) -> Option<Self> {
         let sections = pem::sections(file).ok()?;
         Self::read(&sections.iter().find(|section| section.is_certificate())?.der)
     }

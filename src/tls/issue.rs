@@ -24,14 +24,14 @@ const EARLIER: Duration = Duration::from_secs(3600);
 
 /// Certificate and key, as PEM.
 #[derive(Clone)]
-pub(crate) struct Issued {
-    pub(crate) certificate: String,
-    pub(crate) key: String,
+pub struct Issued {
+    pub certificate: String,
+    pub key: String,
 }
 
 /// For whom a certificate is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Holder {
+pub enum Holder {
     /// A broker at these hosts, and which one of a cluster it is.
     Node { hosts: Vec<Host>, node: Option<NodeId> },
     /// Whoever connects to one.
@@ -40,7 +40,7 @@ pub(crate) enum Holder {
 
 /// A host by its address or name, which certificates tell apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Host {
+pub enum Host {
     Address(IpAddr),
     Name(Ia5String),
 }
@@ -55,14 +55,14 @@ impl core::fmt::Display for Host {
 }
 
 /// Whoever vouches for others.
-pub(crate) struct Authority {
+pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     until: Moment,
 }
 
 impl Authority {
     /// A new one, told from others by `tag`, with its certificate and key.
-    pub(crate) fn make(tag: &str, now: Moment) -> (Self, Issued) {
+    pub fn make(tag: &str, now: Moment) -> (Self, Issued) {
         let mut parameters = parameters(&format!("Ringmain CA {tag}"), now, AUTHORITY_DAYS);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -77,7 +77,7 @@ impl Authority {
     ///
     /// # Errors
     /// What is wrong with them.
-    pub(crate) fn read(certificate: &[u8], key: &[u8]) -> Result<Self, String> {
+    pub fn read(certificate: &[u8], key: &[u8]) -> Result<Self, String> {
         let certificate =
             CertificateDer::from_pem_slice(certificate).map_err(|_| "it holds no certificate")?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "its key cannot be read")?;
@@ -97,12 +97,12 @@ impl Authority {
     }
 
     /// Until when it vouches for anybody.
-    pub(crate) const fn until(&self) -> Moment {
+    pub const fn until(&self) -> Moment {
         self.until
     }
 
     /// A certificate for so many days, or for as long as this authority has.
-    pub(crate) fn issue(&self, holder: &Holder, now: Moment, days: u32) -> Issued {
+    pub fn issue(&self, holder: &Holder, now: Moment, days: u32) -> Issued {
         let days = u32::try_from(self.until.days_from(now)).unwrap_or(u32::MAX).min(days);
         let mut parameters = match holder {
             Holder::Node { hosts, node } => {
@@ -162,7 +162,7 @@ impl Host {
     ///
     /// # Errors
     /// When it is neither an address nor a name.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
         if let Ok(address) = bare.parse() {

@@ -45,7 +45,7 @@ impl Watch {
 
 impl Tls {
     /// Looks at the files again, and takes what has changed; to be called every few seconds.
-    pub(crate) fn look(&self, now: TimestampMs) {
+    pub fn look(&self, now: TimestampMs) {
         let now = Moment::from(now);
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         let (found, loaded) = match Files::read(&self.settings) {

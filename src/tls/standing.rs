@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Standing(Arc<(AtomicU64, AtomicBool)>);
+pub struct Standing(Arc<(AtomicU64, AtomicBool)>);
 
 impl Standing {
     /// So many days are left, and the files hold something else that cannot be used.
@@ -15,12 +15,12 @@ impl Standing {
     }
 
     /// Whole days for which the certificate is valid.
-    pub(crate) fn days_left(&self) -> u64 {
+    pub fn days_left(&self) -> u64 {
         self.0.0.load(Ordering::Relaxed)
     }
 
     /// Whether its files were changed to something that cannot be used.
-    pub(crate) fn is_renewal_refused(&self) -> bool {
+    pub fn is_renewal_refused(&self) -> bool {
         self.0.1.load(Ordering::Relaxed)
     }
 }

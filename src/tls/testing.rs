@@ -1,5 +1,8 @@
 //! Certificates for tests, in files as users have them.
 
+#![expect(missing_docs, reason = "fixtures of tests")]
+#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "fixtures of tests"))]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -14,13 +17,14 @@ use super::issue::{Authority, Holder, Host, Issued};
 use super::{TlsSettings, pem, provider};
 
 /// Files as a user has them.
-pub(crate) struct Desk {
+pub struct Desk {
     directory: TempDir,
-    pub(super) authority: Authority,
+    pub authority: Authority,
 }
 
 impl Desk {
-    pub(crate) fn new() -> Self {
+    #[expect(clippy::new_without_default, reason = "it creates files")]
+    pub fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let (authority, issued) = Authority::make("test", now().into());
         let desk = Self { directory, authority };
@@ -29,37 +33,37 @@ impl Desk {
         desk
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    pub(super) fn put(&self, name: &str, bytes: &[u8]) -> PathBuf {
+    pub fn put(&self, name: &str, bytes: &[u8]) -> PathBuf {
         fs::write(self.path(name), bytes).unwrap();
         self.path(name)
     }
 
-    pub(super) fn copy(&self, fixture: &str) -> PathBuf {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/tls");
+    pub fn copy(&self, fixture: &str) -> PathBuf {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls");
         self.put(fixture, &fs::read(folder.join(fixture)).unwrap())
     }
 
-    pub(crate) fn issue(&self, holder: &Holder) -> Issued {
+    pub fn issue(&self, holder: &Holder) -> Issued {
         self.authority.issue(holder, now().into(), 90)
     }
 
     /// Certificate and key of a broker at this host.
-    pub(crate) fn settings(&self, host: &str, node: Option<u32>) -> TlsSettings {
+    pub fn settings(&self, host: &str, node: Option<u32>) -> TlsSettings {
         self.put_pair("node", &self.issue(&broker(host, node)))
     }
 
-    pub(super) fn put_pair(&self, name: &str, issued: &Issued) -> TlsSettings {
+    pub fn put_pair(&self, name: &str, issued: &Issued) -> TlsSettings {
         let certificate = self.put(&format!("{name}.pem"), issued.certificate.as_bytes());
         let key = self.put(&format!("{name}.key"), issued.key.as_bytes());
         TlsSettings { key: Some(key), ..TlsSettings::new(certificate) }
     }
 
     /// A client that trusts the authority, and shows a certificate if it has one.
-    pub(crate) fn client(&self, issued: Option<&Issued>) -> Arc<ClientConfig> {
+    pub fn client(&self, issued: Option<&Issued>) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(certificate(&fs::read(self.path("ca.pem")).unwrap())).unwrap();
         let config = ClientConfig::builder_with_provider(provider());
@@ -76,7 +80,7 @@ impl Desk {
 
 /// The real time, by which rustls goes, and the same in all of a test.
 #[expect(clippy::disallowed_methods, reason = "rustls reads the same clock")]
-pub(crate) fn now() -> TimestampMs {
+pub fn now() -> TimestampMs {
     static NOW: LazyLock<TimestampMs> = LazyLock::new(|| {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
         TimestampMs(since.as_millis() as i64)
@@ -84,14 +88,14 @@ pub(crate) fn now() -> TimestampMs {
     *NOW
 }
 
-pub(crate) fn broker(host: &str, node: Option<u32>) -> Holder {
+pub fn broker(host: &str, node: Option<u32>) -> Holder {
     Holder::Node { hosts: vec![Host::parse(host).unwrap()], node: node.map(NodeId) }
 }
 
-pub(crate) fn someone() -> Holder {
+pub fn someone() -> Holder {
     Holder::Client { name: "orders".to_owned() }
 }
 
-pub(crate) fn certificate(pem: &[u8]) -> CertificateDer<'static> {
+pub fn certificate(pem: &[u8]) -> CertificateDer<'static> {
     pem::sections(pem).unwrap().remove(0).der.into()
 }

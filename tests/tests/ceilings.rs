@@ -205,7 +205,7 @@ fn requests_cost_no_more_than_their_ceilings() {
         .with_ansi(false)
         .with_writer(Mutex::new(File::create(&log).unwrap()));
     tracing_subscriber::registry()
-        .with(Targets::new().with_target("ringmain::serve::shards", LevelFilter::DEBUG))
+        .with(Targets::new().with_target("ringmain_server::serve::shards", LevelFilter::DEBUG))
         .with(lines)
         .init();
 

@@ -11,4 +11,6 @@ pub mod kafka;
 pub mod native;
 pub mod partitioner;
 pub mod peer;
+pub mod plural;
 pub mod trace_context;
+pub mod work;

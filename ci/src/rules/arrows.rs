@@ -1,5 +1,4 @@
-//! Members depend downwards only: `wire <- wal <- shard <- ringmain` and `wire <- client <- bench`. The broker for
-//! users' tests, `client/testing`, stands on top.
+//! Crates depend only on the layers below them. docs/architecture.md has the graph.
 
 use toml::{Table, Value};
 
@@ -9,14 +8,38 @@ use super::{Finding, Rule};
 pub(super) const RULE: Rule =
     Rule { text: "a member depends only on those below it (table in ci/src/rules/arrows.rs)", find };
 
-/// Every member of others and those that it may stand on. `ringmain` and its tests may look at everything but `ci`.
+/// Each crate, and the crates that it may depend on. The root crate and `tests` may depend on all.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("wire/", &[]),
-    ("wal/", &["ringmain-wire"]),
-    ("shard/", &["ringmain-wal", "ringmain-wire"]),
-    ("client/", &["ringmain-wire"]),
-    ("client/testing/", &["ringmain", "ringmain-client"]),
-    ("bench/", &["ringmain-client", "ringmain-wire"]),
+    ("wal/", &["wire"]),
+    ("shard/", &["wal", "wire"]),
+    ("client/", &["wire"]),
+    ("src/access/", &["client", "shard", "wire"]),
+    ("src/tls/", &["client", "wire"]),
+    ("src/metadata/", &["access", "client", "shard", "wal", "wire"]),
+    ("src/coordinators/", &["metadata", "access", "shard", "wire"]),
+    ("src/node/", &["coordinators", "metadata", "tls", "access", "client", "shard", "wal", "wire"]),
+    ("src/admin/", &["metadata", "access", "client", "wire"]),
+    ("src/gateway/", &["admin", "metadata", "tls", "access", "client", "shard", "wire"]),
+    (
+        "src/server/",
+        &[
+            "node",
+            "gateway",
+            "coordinators",
+            "metadata",
+            "tls",
+            "access",
+            "tuning",
+            "client",
+            "shard",
+            "wal",
+            "wire",
+        ],
+    ),
+    ("src/commands/", &["admin", "metadata", "access", "tuning", "client", "wire"]),
+    ("client/testing/", &["server", "node", "metadata", "client"]),
+    ("bench/", &["client", "wire"]),
     ("tuning/", &[]),
     ("ci/", &[]),
 ];
@@ -28,7 +51,8 @@ fn find(tree: &Tree) -> Vec<Finding> {
         let manifest: Table = tree.text(&path).parse().unwrap_or_default();
         let dependencies = manifest.get("dependencies").and_then(Value::as_table);
         let ours = dependencies.into_iter().flat_map(Table::keys).filter(|name| name.starts_with("ringmain"));
-        let upward = ours.filter(|name| !below.contains(&name.as_str()));
+        let upward =
+            ours.filter(|name| !name.strip_prefix("ringmain-").is_some_and(|it| below.contains(&it)));
         findings.extend(upward.map(|name| Finding::new(&path, 1, format!("{folder} -> {name}"))));
     }
     findings
@@ -47,6 +71,7 @@ mod tests {
     fn only_upward_arrows_are_found() {
         assert_eq!(found("wire/Cargo.toml", "ringmain-wal"), ["wire/ -> ringmain-wal"]);
         assert_eq!(found("bench/Cargo.toml", "ringmain"), ["bench/ -> ringmain"]);
+        assert_eq!(found("src/gateway/Cargo.toml", "ringmain-node"), ["src/gateway/ -> ringmain-node"]);
         assert_eq!(found("shard/Cargo.toml", "ringmain-wire"), [""; 0]);
         assert_eq!(found("Cargo.toml", "ringmain-bench"), [""; 0]);
     }

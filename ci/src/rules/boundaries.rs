@@ -16,18 +16,10 @@ const LOGIC: &[&str] = &[
     "shard/src/",
     "client/src/core",
     "client/src/scram",
-    "src/access",
-    "src/host",
-    "src/hot",
-    "src/data",
-    "src/metadata",
-    "src/native",
-    "src/kafka",
-    "src/groups",
-    "src/transactions",
-    "src/traces",
-    "src/peer",
-    "src/cluster",
+    "src/access/",
+    "src/metadata/",
+    "src/coordinators/",
+    "src/node/",
 ];
 
 /// What carries the effects out.
@@ -107,7 +99,7 @@ mod tests {
     #[test]
     fn logic_that_reaches_outside_is_found() {
         assert_eq!(found("wal/src/commit.rs", "use std::fs;\n"), ["std::fs"]);
-        assert_eq!(found("src/host/topics.rs", "fn a() { rand::random() }\n"), ["rand::"]);
+        assert_eq!(found("src/node/host/topics.rs", "fn a() { rand::random() }\n"), ["rand::"]);
         assert_eq!(found("shard/src/partition/mod.rs", "use std::{fs, io};\n"), ["std::{"]);
         assert_eq!(found("src/serve.rs", "use io_uring::opcode;\n"), ["io_uring::"]);
         assert_eq!(found("client/src/driver/mod.rs", "use std::os::fd::OwnedFd;\n"), ["std::os::"]);

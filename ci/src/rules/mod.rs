@@ -5,6 +5,7 @@ mod boundaries;
 mod documents;
 mod exports;
 mod file_length;
+mod large_types;
 mod tree;
 
 use std::io;
@@ -14,7 +15,8 @@ use self::tree::Tree;
 use crate::report::{Ended, Tally};
 
 /// Every rule, in the order in which they are reported.
-const RULES: &[Rule] = &[boundaries::RULE, arrows::RULE, exports::RULE, file_length::RULE, documents::RULE];
+const RULES: &[Rule] =
+    &[boundaries::RULE, arrows::RULE, exports::RULE, file_length::RULE, large_types::RULE, documents::RULE];
 
 /// Something that must hold everywhere in the tree.
 struct Rule {

@@ -6,10 +6,10 @@ use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ringmain::groups::GroupSettings;
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{LoopbackPorts, ServeOptions, Setup};
 use ringmain_client::CreateTopicRequest;
+use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{LoopbackPorts, ServeOptions, Setup};
 
 use crate::{TestBroker, TestBrokerError};
 

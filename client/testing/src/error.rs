@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use ringmain::serve::ServeError;
 use ringmain_client::ClientError;
+use ringmain_server::serve::ServeError;
 
 /// Why a [`TestBroker`](crate::TestBroker) cannot start or stop. `unwrap` prints it in words.
 #[non_exhaustive]

@@ -24,13 +24,13 @@ mod error;
 
 use std::path::Path;
 
-use ringmain::serve::{Beside, LoopbackPorts, Setup};
 use ringmain_client::{Client, ClientConfig, ClientError, blocking};
+use ringmain_server::serve::{Beside, LoopbackPorts, Setup};
 use tempfile::TempDir;
 
 pub use self::builder::TestBrokerBuilder;
 pub use self::error::TestBrokerError;
-pub use ringmain::serve::ServeError;
+pub use ringmain_server::serve::ServeError;
 
 /// One node. Dropped, it stops and its data is deleted: keep it in a variable until the test ends.
 ///

@@ -37,7 +37,7 @@ pub struct Acl {
 
 impl Acl {
     /// One that a client wants; why it cannot be.
-    pub(crate) fn parse(entry: AclEntry) -> Result<Self, String> {
+    pub fn parse(entry: AclEntry) -> Result<Self, String> {
         let AclEntry { principal, kind, name, is_prefix, operation, is_allowed, host } = entry;
         let kind = Kind::of_number(kind).ok_or_else(|| format!("there is nothing with the number {kind}"))?;
         let operation =
@@ -48,7 +48,7 @@ impl Acl {
     }
 
     /// The inverse.
-    pub(crate) fn entry(&self) -> AclEntry {
+    pub fn entry(&self) -> AclEntry {
         AclEntry {
             principal: self.principal.clone(),
             kind: self.kind.number(),
@@ -61,7 +61,7 @@ impl Acl {
     }
 
     /// What is wrong with it.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         let texts = [("name", &self.name), ("principal", &self.principal), ("address", &self.host)];
         for (what, text) in texts {
             if text.is_empty() || text.len() > TEXT_BYTES_MAX || text.chars().any(char::is_control) {

@@ -1,6 +1,6 @@
 //! What permissions do on a node.
 
-use crate::access::login::Demand;
+use crate::login::Demand;
 
 /// What permissions do on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

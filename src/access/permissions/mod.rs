@@ -16,11 +16,11 @@ use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 pub use self::acl::{ANONYMOUS, ANY, Acl, USER};
 pub use self::filter::{AclFilter, NamedBy};
 pub use self::force::Force;
-pub(crate) use self::wish::Wish;
+pub use self::wish::Wish;
 pub use self::words::{CLUSTER, Kind, Operation, Resource};
 
 /// Permissions that there may be.
-pub(crate) const ACLS_MAX: usize = 100_000;
+pub const ACLS_MAX: usize = 100_000;
 
 /// Who wants to do something.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ pub struct AlterAcls {
 
 impl AlterAcls {
     /// What a request asks for; why it cannot be.
-    pub(crate) fn parse(request: AlterAclsRequest) -> Result<Self, String> {
+    pub fn parse(request: AlterAclsRequest) -> Result<Self, String> {
         let AlterAclsRequest { add, remove, trial } = request;
         let parse =
             |entries: Vec<AclEntry>| entries.into_iter().map(Acl::parse).collect::<Result<Vec<_>, _>>();
@@ -59,7 +59,7 @@ impl AlterAcls {
     }
 
     /// The inverse.
-    pub(crate) fn request(&self) -> AlterAclsRequest {
+    pub fn request(&self) -> AlterAclsRequest {
         let entries = |acls: &[Acl]| acls.iter().map(Acl::entry).collect();
         AlterAclsRequest { add: entries(&self.add), remove: entries(&self.remove), trial: self.trial }
     }
@@ -169,7 +169,7 @@ impl Permissions {
     }
 
     /// The ACLs that name a user.
-    pub(crate) fn of_user(&self, name: &str) -> impl Iterator<Item = &Acl> {
+    pub fn of_user(&self, name: &str) -> impl Iterator<Item = &Acl> {
         self.acls.get(&format!("{USER}{name}")).into_iter().flatten()
     }
 
@@ -179,7 +179,7 @@ impl Permissions {
     }
 
     /// Those behind one of them.
-    pub(crate) fn after<'a>(&'a self, last: Option<&'a Acl>) -> impl Iterator<Item = &'a Acl> {
+    pub fn after<'a>(&'a self, last: Option<&'a Acl>) -> impl Iterator<Item = &'a Acl> {
         let from = last.map_or(Bound::Unbounded, |last| Bound::Included(last.principal.as_str()));
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
         let acls = self.acls.range::<str, _>((from, Bound::Unbounded));
@@ -192,7 +192,7 @@ impl Permissions {
     }
 
     /// Whether there is one just like that.
-    pub(crate) fn has(&self, acl: &Acl) -> bool {
+    pub fn has(&self, acl: &Acl) -> bool {
         self.acls.get(&acl.principal).is_some_and(|acls| acls.contains(acl))
     }
 
@@ -202,7 +202,7 @@ impl Permissions {
     }
 
     /// They are like that from now on.
-    pub(crate) fn alter(&mut self, change: &AlterAcls) {
+    pub fn alter(&mut self, change: &AlterAcls) {
         for acl in &change.remove {
             let Some(acls) = self.acls.get_mut(&acl.principal) else { continue };
             if !acls.remove(acl) {

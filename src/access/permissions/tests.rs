@@ -1,6 +1,5 @@
-use Operation::{All, Alter, Create, Describe, Read, Write};
-
 use super::*;
+use Operation::{All, Alter, Create, Describe, Read, Write};
 
 /// `allow ann read topic orders`, with `orders*` for a beginning, and an address at the end.
 fn acl(words: &str) -> Acl {

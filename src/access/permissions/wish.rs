@@ -3,30 +3,30 @@
 use core::fmt;
 
 use super::{ANY, Kind, Operation, Resource};
-use crate::access::internal_topics::GrantedBy;
+use crate::internal_topics::GrantedBy;
 
 /// Longest name that is repeated, in letters: topics have shorter ones.
 const LETTERS_MAX: usize = 256;
 
 /// What somebody wants to do, for people who may have to permit it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Wish {
+pub struct Wish {
     /// None who has not logged in.
-    pub(crate) user: Option<String>,
-    pub(crate) operation: Operation,
-    pub(crate) kind: Kind,
+    pub user: Option<String>,
+    pub operation: Operation,
+    pub kind: Kind,
     /// `*` where any would do.
-    pub(crate) name: String,
+    pub name: String,
 }
 
 impl Wish {
-    pub(crate) fn new(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
+    pub fn new(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
         Self { user: user.map(told), operation, kind: resource.kind, name: told(resource.name) }
     }
 
     /// The command that permits it. None for who has not logged in: what he may do, everybody may, so he is to log in.
     /// None, too, for what no ACL can permit.
-    pub(crate) fn command(&self) -> Option<String> {
+    pub fn command(&self) -> Option<String> {
         let Self { user, operation, kind, name } = self;
         if GrantedBy::of(*operation, Resource { kind: *kind, name }) == GrantedBy::Nothing {
             return None;

@@ -8,7 +8,7 @@ use ringmain_wire::native::quotas::QuotaSubject;
 use super::Rate;
 
 /// Longest name in one, in bytes.
-pub(crate) const NAME_BYTES_MAX: usize = 1_024;
+pub(super) const NAME_BYTES_MAX: usize = 1_024;
 
 /// What somebody is known by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,7 +123,7 @@ impl Entity {
     }
 
     /// The same for the native protocol.
-    pub(crate) fn subjects(&self) -> Vec<QuotaSubject> {
+    pub fn subjects(&self) -> Vec<QuotaSubject> {
         let subject = |(subject, name): (Subject, &Name)| QuotaSubject {
             kind: subject.word().to_owned(),
             name: name.text().map(str::to_owned),

@@ -16,7 +16,7 @@ pub enum Key {
 }
 
 /// Kafka's quota on the time of its threads. It is stored and shown, and limits nobody: a shard does the work of all its clients together.
-pub(crate) const REQUEST_PERCENTAGE: &str = "request_percentage";
+pub const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl Key {
     /// All of them.

@@ -21,7 +21,7 @@ const SWEPT_EVERY: Duration = Duration::from_secs(1);
 
 /// A quota, and the meter of those who share it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Account {
+pub struct Account {
     /// Made of the names, which may be long, and of the quota: who gets another one begins anew.
     meter: u64,
     key: Key,
@@ -30,7 +30,7 @@ pub(crate) struct Account {
 
 impl Account {
     /// Those share a quota who have the same of the names that its entity speaks of. `seed` is the same on all shards, and no client knows it.
-    pub(crate) fn new(seed: u64, key: Key, (entity, rate): (&Entity, Rate), names: [&str; 3]) -> Self {
+    pub fn new(seed: u64, key: Key, (entity, rate): (&Entity, Rate), names: [&str; 3]) -> Self {
         let [user, client, address] = names;
         let shared = [(&entity.user, user), (&entity.client, client), (&entity.address, address)];
         let shared = shared.map(|(named, name)| named.is_some().then_some(name));
@@ -38,18 +38,18 @@ impl Account {
     }
 
     /// So much a second.
-    pub(crate) const fn rate(&self) -> f64 {
+    pub const fn rate(&self) -> f64 {
         self.rate.get()
     }
 
     /// The time for which the quota gives so much.
-    pub(crate) fn cost(&self, amount: usize) -> Duration {
+    pub fn cost(&self, amount: usize) -> Duration {
         let amount = f64::from(u32::try_from(amount).unwrap_or(u32::MAX));
         Duration::try_from_secs_f64(amount / self.rate.get()).unwrap_or(Duration::MAX)
     }
 
     /// Who has used nothing for a while may take at once what the quota gives for so long.
-    pub(crate) const fn burst(&self) -> Duration {
+    pub const fn burst(&self) -> Duration {
         match self.key {
             Key::Produce | Key::Consume | Key::Connections => Duration::from_secs(1),
             // As with Kafka: topics are made many at a time, and seldom.
@@ -73,7 +73,7 @@ pub struct Used {
 
 /// The meters of one shard. View: node.
 #[derive(Debug, Default)]
-pub(crate) struct Meters {
+pub struct Meters {
     /// When each is back at nothing.
     paid_at: BTreeMap<u64, Mono>,
     untold: BTreeMap<u64, Used>,
@@ -83,25 +83,25 @@ pub(crate) struct Meters {
 
 impl Meters {
     /// The most that their entries take, in bytes, without the meters that are shared beyond that.
-    pub(crate) const BYTES_MAX: usize = METERS_MAX * (size_of::<(u64, Mono)>() + size_of::<(u64, Used)>());
+    pub const BYTES_MAX: usize = METERS_MAX * (size_of::<(u64, Mono)>() + size_of::<(u64, Used)>());
 
     /// What their entries take.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.paid_at.len() * size_of::<(u64, Mono)>() + self.untold.len() * size_of::<(u64, Used)>()
     }
 
     /// How long the quota takes to give all that was used of it.
-    pub(crate) fn owed(&self, now: Mono, account: Account) -> Duration {
+    pub fn owed(&self, now: Mono, account: Account) -> Duration {
         self.paid_at.get(&self.meter_of(account)).map_or(Duration::ZERO, |paid_at| paid_at.since(now))
     }
 
     /// How long those have to wait who share it.
-    pub(crate) fn wait(&self, now: Mono, account: Account) -> Duration {
+    pub fn wait(&self, now: Mono, account: Account) -> Duration {
         self.owed(now, account).saturating_sub(account.burst())
     }
 
     /// So much was served here. Gives the wait that there is now.
-    pub(crate) fn charge(&mut self, now: Mono, account: Account, amount: usize) -> Duration {
+    pub fn charge(&mut self, now: Mono, account: Account, amount: usize) -> Duration {
         let cost = account.cost(amount);
         let account = Account { meter: self.add(now, Used { account, cost }), ..account };
         let untold = self.untold.entry(account.meter).or_insert(Used { account, cost: Duration::ZERO });
@@ -110,12 +110,12 @@ impl Meters {
     }
 
     /// Another shard has served this.
-    pub(crate) fn handle_used(&mut self, now: Mono, used: Used) {
+    pub fn handle_used(&mut self, now: Mono, used: Used) {
         self.add(now, used);
     }
 
     /// What the other shards are to be told now.
-    pub(crate) fn poll_untold(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
+    pub fn poll_untold(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
         let mut untold = BTreeMap::new();
         if self.deadline().is_some_and(|deadline| deadline <= now) {
             self.tell_at = now + TOLD_EVERY;
@@ -125,7 +125,7 @@ impl Meters {
     }
 
     /// When there is something to be told.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    pub fn deadline(&self) -> Option<Mono> {
         (!self.untold.is_empty()).then_some(self.tell_at)
     }
 
@@ -151,7 +151,7 @@ impl Meters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::quotas::tests::change;
+    use crate::quotas::testing::change;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,10 +1,12 @@
 //! Quotas: how much users, clients and addresses may take of each node. Which one holds for somebody is decided in Kafka's way.
 
-pub(crate) mod meters;
-pub(crate) mod standing;
+pub mod meters;
+pub mod standing;
 
 mod entity;
 mod limit;
+#[doc(hidden)]
+pub mod testing;
 
 use core::net::IpAddr;
 use core::ops::Bound;
@@ -14,11 +16,11 @@ use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit};
 
 use self::entity::Percentage;
 pub use self::entity::{Entity, Name, Subject};
-pub(crate) use self::limit::REQUEST_PERCENTAGE;
+pub use self::limit::REQUEST_PERCENTAGE;
 pub use self::limit::{Key, Rate};
 
 /// Entities that may have quotas.
-pub(crate) const ENTITIES_MAX: usize = 100_000;
+pub const ENTITIES_MAX: usize = 100_000;
 
 /// The quotas of one entity.
 pub type Limits = BTreeMap<Key, Rate>;
@@ -82,23 +84,23 @@ impl AlterQuota {
     }
 
     /// The entity as [`Quotas`] has it.
-    pub(crate) fn owner(&self) -> Entity {
+    pub fn owner(&self) -> Entity {
         Entity { request_percentage: None, ..self.entity.clone() }
     }
 
     /// Every key that is named, with its new value.
-    pub(crate) fn values(&self) -> impl Iterator<Item = (&'static str, Option<Rate>)> {
+    pub fn values(&self) -> impl Iterator<Item = (&'static str, Option<Rate>)> {
         let percentage = self.entity.request_percentage.map(|Percentage(rate)| (REQUEST_PERCENTAGE, rate));
         self.limits.iter().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
 
     /// Whether it names `request_percentage`, which releases before metadata level 6 cannot read.
-    pub(crate) const fn names_percentage(&self) -> bool {
+    pub const fn names_percentage(&self) -> bool {
         self.entity.request_percentage.is_some()
     }
 
     /// Leaves out what would not change `quotas`.
-    pub(crate) fn retain_changes(&mut self, quotas: &Quotas) {
+    pub fn retain_changes(&mut self, quotas: &Quotas) {
         let owner = self.owner();
         self.limits
             .retain(|key, rate| quotas.get(&owner).and_then(|limits| limits.get(key)) != rate.as_ref());
@@ -109,10 +111,7 @@ impl AlterQuota {
 }
 
 /// Quotas of an entity, as the native protocol has them.
-pub(crate) fn entry(
-    entity: &Entity,
-    limits: impl Iterator<Item = (&'static str, Option<Rate>)>,
-) -> QuotaEntry {
+pub fn entry(entity: &Entity, limits: impl Iterator<Item = (&'static str, Option<Rate>)>) -> QuotaEntry {
     let limit = |(key, rate): (&str, Option<Rate>)| QuotaLimit {
         key: key.to_owned(),
         rate_bits: rate.map(|rate| rate.get().to_bits()),
@@ -151,7 +150,7 @@ impl Quotas {
     }
 
     /// Every key that just this entity has, with its value.
-    pub(crate) fn values(&self, entity: &Entity) -> impl Iterator<Item = (&'static str, Rate)> {
+    pub fn values(&self, entity: &Entity) -> impl Iterator<Item = (&'static str, Rate)> {
         let percentage = self.percentages.get(entity).map(|&rate| (REQUEST_PERCENTAGE, rate));
         self.get(entity).into_iter().flatten().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
@@ -184,7 +183,7 @@ impl Quotas {
     }
 
     /// They are like that from now on.
-    pub(crate) fn alter(&mut self, change: &AlterQuota) {
+    pub fn alter(&mut self, change: &AlterQuota) {
         let owner = change.owner();
         match change.entity.request_percentage {
             Some(Percentage(Some(rate))) => self.percentages.insert(owner.clone(), rate),
@@ -206,4 +205,4 @@ impl Quotas {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -8,25 +8,25 @@ use ringmain_shard::time::Mono;
 use super::entity::NAME_BYTES_MAX;
 use super::meters::Account;
 use super::{Key, Quotas};
-use crate::access::permissions::ANONYMOUS;
+use crate::permissions::ANONYMOUS;
 
 /// The keys that clients have, in the order of [`Found::accounts`].
 const KEYS: [Key; 3] = [Key::Produce, Key::Consume, Key::Mutations];
 
 /// Kept with the connection.
 #[derive(Debug, Default)]
-pub(crate) struct Standing {
+pub struct Standing {
     /// What its client calls itself.
     client: String,
     found: Option<Box<Found>>,
     /// It is not read until then.
-    pub(crate) muted_until: Option<Mono>,
+    pub muted_until: Option<Mono>,
     /// How long it was to wait for what it has sent last.
-    pub(crate) wait: Duration,
+    pub wait: Duration,
     /// It has waited for its next fetch, which is served whatever others have taken meanwhile: so each has its turn.
-    pub(crate) is_due_records: bool,
+    pub is_due_records: bool,
     /// What it has sent for partitions that are pushed back, since it waited for that last.
-    pub(crate) hot_work: u64,
+    pub hot_work: u64,
 }
 
 /// Which quotas hold for it, as long as they and its user are the same.
@@ -39,7 +39,7 @@ struct Found {
 
 impl Standing {
     /// Its client calls itself so.
-    pub(crate) fn name_client(&mut self, name: &str) {
+    pub fn name_client(&mut self, name: &str) {
         // Still longer than each name that has a quota.
         let name = &name[..name.ceil_char_boundary(NAME_BYTES_MAX + 1)];
         if self.client != name {
@@ -49,7 +49,7 @@ impl Standing {
     }
 
     /// The quota that holds for it, if one does.
-    pub(crate) fn account(
+    pub fn account(
         &mut self,
         quotas: &Quotas,
         seed: u64,

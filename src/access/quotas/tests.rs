@@ -1,12 +1,5 @@
+use super::testing::change;
 use super::*;
-
-/// A change, written as `user=ann client-id` for that user with the default client.
-pub(crate) fn change(entity: &str, key: &str, value: Option<f64>) -> Result<AlterQuota, String> {
-    let parts = entity.split_whitespace();
-    let parts =
-        parts.map(|part| part.split_once('=').map_or((part, None), |(kind, name)| (kind, Some(name))));
-    AlterQuota::new(Entity::parse(parts)?, [(key, value)])
-}
 
 #[test]
 fn the_quota_holds_that_kafka_would_take() {

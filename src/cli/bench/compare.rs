@@ -8,14 +8,14 @@ use ringmain_bench::client_loop::{Pulse, Stop};
 use ringmain_bench::compare::{Audience, CompareOptions, Contender, SlotBegins, compare};
 use ringmain_bench::limit::LimitOptions;
 use ringmain_bench::result::{Content, Document, Slot};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::{EXIT_FAILED, Failure};
+use ringmain_commands::output::Progress;
+use ringmain_wire::plural::counted;
 
 use super::load::LoadArguments;
 use super::run::{TargetArguments, check_run, existing};
 use super::{command_line, describe_pulse, limit_failure, measure_failure, print, stop_when_interrupted};
-use crate::cli::arguments::Format;
-use crate::cli::failure::{EXIT_FAILED, Failure};
-use crate::cli::output::Progress;
-use crate::plural::counted;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

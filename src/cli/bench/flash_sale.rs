@@ -6,16 +6,16 @@ use clap::Args;
 use ringmain_bench::client_loop::{Pulse, Stop};
 use ringmain_bench::flash_sale::{FlashSale, Outcome, Step};
 use ringmain_bench::result::{LatencyResult, Run};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::number::within;
+use ringmain_commands::output::{Progress, Table, write_document, write_text};
+use ringmain_commands::time::parse_duration;
+use ringmain_wire::plural::grouped;
 use serde::Serialize;
 
 use super::run::{TargetArguments, check_run};
 use super::{describe_pulse, measure_failure, stop_when_interrupted};
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
-use crate::cli::number::within;
-use crate::cli::output::{Progress, Table, write_document, write_text};
-use crate::cli::time::parse_duration;
-use crate::plural::grouped;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

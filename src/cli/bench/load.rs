@@ -7,10 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_bench::scenario::{Arrivals, Keys, RecordBytes, Scenario};
 use ringmain_bench::target::Acks;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::time::parse_duration;
 use ringmain_wire::batch::Codec;
-
-use crate::cli::failure::Failure;
-use crate::cli::time::parse_duration;
 
 #[derive(Debug, Args)]
 pub(super) struct LoadArguments {

@@ -15,6 +15,12 @@ use ringmain_bench::client_loop::{Pulse, Stop};
 use ringmain_bench::generator::MeasureError;
 use ringmain_bench::limit::{self, LimitError, LimitOptions, Progress as Step};
 use ringmain_bench::target::TargetError;
+use ringmain_commands::common::Format;
+use ringmain_commands::encryption;
+use ringmain_commands::failure::{EXIT_FAILED, Failure, note};
+use ringmain_commands::output::{Progress, write_document, write_text};
+use ringmain_commands::session::{Interrupts, check_descriptors};
+use ringmain_server::serve::raise_limit;
 use serde::Serialize;
 use tokio::runtime::Builder;
 
@@ -23,12 +29,6 @@ use self::flash_sale::FlashSaleArguments;
 use self::report::ReportArguments;
 use self::run::RunArguments;
 use self::sweep::SweepArguments;
-use super::arguments::Format;
-use super::encryption;
-use super::failure::{EXIT_FAILED, Failure, note};
-use super::output::{Progress, write_document, write_text};
-use super::session::{Interrupts, check_descriptors};
-use crate::serve::raise_limit;
 
 /// What a second Ctrl-C ends with: 128 and the number of the signal.
 const EXIT_INTERRUPTED: i32 = 130;

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use ringmain_bench::report;
 use ringmain_bench::result::{Document, write_interval_log};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::{EXIT_FAILED, Failure};
 use serde::Serialize;
 
 use super::print;
-use crate::cli::arguments::Format;
-use crate::cli::failure::{EXIT_FAILED, Failure};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

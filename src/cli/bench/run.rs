@@ -8,15 +8,15 @@ use ringmain_bench::client_loop::{Pulse, Stop};
 use ringmain_bench::generator::{MeasureError, Measurement, measure};
 use ringmain_bench::result::{Content, Document, Integrity, Run, write_interval_log};
 use ringmain_bench::target::{self, TargetUrl};
+use ringmain_commands::common::Format;
+use ringmain_commands::encryption::TlsArguments;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::login::LoginArguments;
+use ringmain_commands::output::Progress;
+use ringmain_wire::plural::{agreeing, counted};
 
 use super::load::LoadArguments;
 use super::{command_line, describe_pulse, measure_failure, print, stop_when_interrupted};
-use crate::cli::arguments::Format;
-use crate::cli::encryption::TlsArguments;
-use crate::cli::failure::Failure;
-use crate::cli::login::LoginArguments;
-use crate::cli::output::Progress;
-use crate::plural::{agreeing, counted};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -4,11 +4,11 @@ use clap::Args;
 use ringmain_bench::client_loop::Stop;
 use ringmain_bench::compare::{SweepOptions, sweep};
 use ringmain_bench::result::{Content, Document};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
 
 use super::compare::{CompareArguments, Display, judge};
 use super::{measure_failure, print, stop_when_interrupted};
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

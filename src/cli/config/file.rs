@@ -5,9 +5,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ringmain_commands::failure::Failure;
 use toml::{Table, Value};
-
-use crate::cli::failure::Failure;
 
 /// The file that is read where none is named, if it is there.
 const PATH_DEFAULT: &str = "/etc/ringmain/ringmain.toml";

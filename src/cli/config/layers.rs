@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ringmain_commands::failure::Failure;
+use ringmain_commands::suggest::nearest;
+
 use super::file::File;
-use super::keys::{KEYS, Key, find, nearest};
-use crate::cli::failure::Failure;
+use super::keys::{KEYS, Key, find};
 
 /// Variables begin with this; those with two underscores behind it are settings.
 const PREFIX: &str = "RINGMAIN_";

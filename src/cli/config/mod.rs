@@ -17,9 +17,10 @@ use serde::Serialize;
 use self::file::File;
 use self::keys::Key;
 pub(super) use self::layers::{Origin, Values};
-use super::arguments::Format;
-use super::failure::Failure;
-use super::output::{Table, write_document, write_text};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::{Table, write_document, write_text};
+
 use super::serve;
 
 #[derive(Debug, Subcommand)]

@@ -2,24 +2,9 @@
 
 use std::net::SocketAddr;
 
+use ringmain_commands::number::check_node;
+use ringmain_node::peer::{PeerAddress, RPC_PORT_DEFAULT};
 use ringmain_wire::ids::NodeId;
-use ringmain_wire::native::cluster::NO_NODE;
-
-use super::keys::parse_number;
-use crate::peer::{PeerAddress, RPC_PORT_DEFAULT};
-
-/// The number of a node.
-pub(in crate::cli) fn parse_node(text: &str) -> Result<NodeId, String> {
-    let node = NodeId(parse_number(text)?);
-    check_node(node).map(|()| node)
-}
-
-fn check_node(node: NodeId) -> Result<(), String> {
-    if node == NO_NODE {
-        return Err(format!("no node can have the number {node}, which stands for none"));
-    }
-    Ok(())
-}
 
 /// A list of nodes, each with the host where it is found, and the port if that is another than 33092.
 pub(in crate::cli) fn parse_peers(text: &str) -> Result<Vec<PeerAddress>, String> {
@@ -84,6 +69,8 @@ fn bracketed(address: &SocketAddr) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_commands::number::parse_node;
+
     use super::*;
 
     fn parse(text: &str) -> Result<Vec<String>, String> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::cli::time::parse_duration;
+use ringmain_commands::time::parse_duration;
 
 /// Smallest of them: less would be nothing else.
 const PERIOD_MIN: Duration = Duration::from_secs(60);

@@ -7,6 +7,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_server::boot::SUPERBLOCK;
 use ringmain_shard::store::LOG_DIRECTORY;
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::group::{
@@ -18,9 +21,6 @@ use ringmain_wal::superblock::{self, SLOT_BYTES};
 use self::lines::{EndLine, EntryLine, GroupLine, NextGroup};
 use super::pieces::{PIECE_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
-use crate::boot::SUPERBLOCK;
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
 
 /// What to do about damage.
 const DAMAGED: &str = "at the log's end this may be an unfinished write, which is no damage: with the broker stopped, `ringmain debug verify` \

@@ -9,13 +9,13 @@ mod segment;
 mod verify;
 
 use clap::Subcommand;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
 
 use self::bundle::BundleArguments;
 use self::log::LogArguments;
 use self::segment::SegmentArguments;
 use self::verify::VerifyArguments;
-use super::arguments::Format;
-use super::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DebugVerb {

@@ -5,9 +5,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use ringmain_commands::failure::Failure;
 use ringmain_wal::segment::shared::{Part, TRAILER_BYTES, Table};
-
-use crate::cli::failure::Failure;
 
 /// The most bytes that are asked for at once: a whole log file, so that no intact group or batch is larger.
 pub(super) const PIECE_BYTES_MAX: usize = 64 << 20;

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
 use serde::Serialize;
 
 use super::pieces::Pieces;
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
 
 /// Lines on their way out.
 pub(super) struct Report<W: Write> {

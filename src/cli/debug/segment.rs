@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use std::path::{self, Path, PathBuf};
 
 use clap::Args;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::names::{
     SegmentName, SegmentPart, parse_log_file_name, parse_partition_directory, parse_segment_name,
@@ -18,8 +20,6 @@ use serde::Serialize;
 
 use super::pieces::{PIECE_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
 
 /// What to do about damage.
 const DAMAGED: &str = "its end may be an unfinished write, which does not count; with the broker stopped, `ringmain debug verify` tells";

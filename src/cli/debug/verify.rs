@@ -6,18 +6,18 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::Progress;
+use ringmain_server::boot::directory::{DirectoryError, ReadDirectory};
+use ringmain_server::boot::disk::StoppedDirectory;
+use ringmain_server::boot::verify::{Finding, Stopped, Summary, verify};
+use ringmain_server::serve::ServeError;
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::plural::counted;
 use serde::Serialize;
 
 use super::report::Report;
-use crate::boot::directory::{DirectoryError, ReadDirectory};
-use crate::boot::disk::StoppedDirectory;
-use crate::boot::verify::{Finding, Stopped, Summary, verify};
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
-use crate::cli::output::Progress;
-use crate::plural::counted;
-use crate::serve::ServeError;
 
 /// What to do about damage.
 const DAMAGED: &str =
@@ -256,12 +256,12 @@ impl fmt::Display for SummaryLine {
 mod tests {
     use std::fs;
 
+    use ringmain_server::boot::disk::DataDirectory;
+    use ringmain_server::boot::{BootOptions, Entropy, boot};
     use ringmain_wal::group::LogSalt;
     use ringmain_wire::ids::{NodeId, TimestampMs};
 
     use super::*;
-    use crate::boot::disk::DataDirectory;
-    use crate::boot::{BootOptions, Entropy, boot};
 
     /// A directory that a broker was started on once.
     fn started() -> tempfile::TempDir {

@@ -2,6 +2,9 @@
 
 use ringmain_bench::latency::LatencySummary;
 use ringmain_bench::limit::LimitError;
+use ringmain_commands::failure::Failure;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_wire::plural::counted;
 use serde_json::{Value, json};
 
 use super::TOPIC;
@@ -9,10 +12,7 @@ use super::display::percentiles;
 use super::nodes::Nodes;
 use super::place::{Place, free_ports};
 use crate::cli::config::keys::{parse_auto, parse_driver};
-use crate::cli::failure::Failure;
 use crate::cli::serve::{NATIVE_DEFAULT, failure_of};
-use crate::plural::counted;
-use crate::serve::{Beside, ServeOptions, Setup};
 
 /// The durability of a disk.
 const SYNCED: &str = "synced before acknowledged";

@@ -4,14 +4,14 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use ringmain_bench::latency::{Latencies, LatencySummary};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::{write_document, write_text};
+use ringmain_wire::plural::{agreeing, counted, grouped};
 use serde_json::json;
 
 use super::ledger::Ledger;
 use super::orders::Order;
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
-use crate::cli::output::{write_document, write_text};
-use crate::plural::{agreeing, counted, grouped};
 
 /// Columns of a terminal that does not say how many it has.
 const COLUMNS_DEFAULT: usize = 80;
@@ -201,10 +201,10 @@ fn milliseconds(time: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_commands::clock::instant;
     use ringmain_wire::ids::{Offset, PartitionIndex};
 
     use super::*;
-    use crate::cli::clock::instant;
 
     fn ledger() -> Ledger {
         let (mut ledger, at) = (Ledger::default(), instant());

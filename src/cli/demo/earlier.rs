@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use ringmain_client::{Client, ConsumerConfig, Fetched, Start};
+use ringmain_commands::failure::Failure;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::TOPIC;
 use super::orders::Order;
 use super::place::Place;
-use crate::cli::failure::Failure;
 
 /// Made-up orders have no business among somebody's own.
 ///

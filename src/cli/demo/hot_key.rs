@@ -3,23 +3,23 @@
 use std::thread::{self, JoinHandle};
 
 use clap::Args;
+use ringmain_admin::documents::HotDocument;
 use ringmain_bench::client_loop::Pulse;
 use ringmain_bench::flash_sale::{FlashSale, Step};
+use ringmain_commands::common::{BrokerArguments, Format};
+use ringmain_commands::failure::Failure;
+use ringmain_commands::session::with_client;
+use ringmain_commands::topic::hot_text;
+use ringmain_server::serve::raise_limit;
 use ringmain_wire::native::hot::HotRequest;
+use ringmain_wire::plural::grouped;
 use serde_json::json;
 
 use super::broker::Broker;
 use super::display::Display;
 use super::place::Place;
-use crate::cli::arguments::{BrokerArguments, Format};
 use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals};
-use crate::cli::failure::Failure;
 use crate::cli::serve::checked;
-use crate::cli::session::with_client;
-use crate::cli::topic::hot_text;
-use crate::documents::HotDocument;
-use crate::plural::grouped;
-use crate::serve::raise_limit;
 
 /// The broker is asked so many seconds after the sale has begun.
 const ASKED_AFTER: f64 = 3.0;

@@ -6,8 +6,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use ringmain_client::{Client, ClientConfig};
+use ringmain_commands::clock::{instant, now};
+use ringmain_commands::common::{BrokerArguments, Format};
+use ringmain_commands::failure::Failure;
+use ringmain_commands::number::within;
+use ringmain_commands::session::{Interrupts, with_client};
 use ringmain_wire::ids::{NodeId, PartitionIndex};
 use ringmain_wire::native::cluster::NO_NODE;
+use ringmain_wire::plural::{agreeing, counted};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
@@ -17,13 +23,7 @@ use super::nodes::{Nodes, wait_until_founded};
 use super::place::Place;
 use super::traffic::{Event, Traffic};
 use super::{DRAIN_AT_MOST, TOPIC, topic};
-use crate::cli::arguments::{BrokerArguments, Format};
-use crate::cli::clock::{instant, now};
-use crate::cli::failure::Failure;
-use crate::cli::number::within;
 use crate::cli::serve::checked;
-use crate::cli::session::{Interrupts, with_client};
-use crate::plural::{agreeing, counted};
 
 const NODES: u32 = 3;
 /// Orders flow for so long before the leader is killed, and behind it.

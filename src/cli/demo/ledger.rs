@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ringmain_bench::latency::Latencies;
+use ringmain_commands::failure::Failure;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 
 use super::orders::Order;
 use super::traffic::Event;
-use crate::cli::failure::Failure;
 
 /// Orders whose fate is not known yet are remembered by number; of all others only how many.
 #[derive(Debug, Default)]
@@ -179,8 +179,9 @@ fn nanoseconds(time: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_commands::clock::instant;
+
     use super::*;
-    use crate::cli::clock::instant;
 
     const AFTER: Duration = Duration::from_millis(30);
 

@@ -11,14 +11,14 @@ use std::thread::park_timeout;
 use std::time::Duration;
 
 use ringmain_client::Client;
+use ringmain_commands::clock::instant;
+use ringmain_commands::failure::Failure;
+use ringmain_server::serve::LoopbackPorts;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::place::free_ports;
-use crate::cli::clock::instant;
-use crate::cli::failure::Failure;
-use crate::serve::LoopbackPorts;
 
 /// Names of variables that would configure a node as somebody has configured another broker.
 const VARIABLES: &str = "RINGMAIN_";

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use ringmain_commands::failure::Failure;
+use ringmain_server::boot::disk::DataDirectory;
+use ringmain_server::serve::ServeError;
+
 use super::nodes;
-use crate::boot::disk::DataDirectory;
-use crate::cli::failure::Failure;
 use crate::cli::serve::{NATIVE_DEFAULT, NATIVE_SHARDS_DEFAULT, failure_of};
-use crate::serve::ServeError;
 
 /// Where data lies unless the user says where.
 const DIRECTORY: &str = "./.ringmain-demo";

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use ringmain_client::{
     Client, ConsumerConfig, Fetched, ProduceRecord, Producer, ProducerConfig, Start, Topic,
 };
+use ringmain_commands::clock::{instant, now};
+use ringmain_commands::failure::Failure;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::MissedTickBehavior;
 
 use super::orders::Order;
-use crate::cli::clock::{instant, now};
-use crate::cli::failure::Failure;
 
 /// Between two rounds of sending.
 const ROUND: Duration = Duration::from_millis(1);

@@ -6,16 +6,15 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ringmain_commands::clock::now;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::number::parse_node;
+use ringmain_commands::output::{Table, write_document, write_text};
+use ringmain_tls::certificate::{Certificate, Moment};
+use ringmain_tls::issue::{Authority, Holder, Host, Issued};
 use ringmain_wire::ids::NodeId;
 use serde::Serialize;
-
-use crate::cli::arguments::Format;
-use crate::cli::clock::now;
-use crate::cli::config::peers::parse_node;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Table, write_document, write_text};
-use crate::tls::certificate::{Certificate, Moment};
-use crate::tls::issue::{Authority, Holder, Host, Issued};
 
 /// A client's certificate that ends sooner is made anew.
 const CLIENT_DAYS_MIN: u64 = 30;

@@ -6,11 +6,11 @@ mod dashboard;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::write_text;
 
 use self::certificates::CertificatesArguments;
-use super::arguments::Format;
-use super::failure::Failure;
-use super::output::write_text;
 
 const RULES: &str = include_str!("rules.yaml");
 

@@ -3,19 +3,19 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use clap::Args;
+use ringmain_access::login::Demand;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::size::parse_size;
+use ringmain_node::peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
+use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_wire::ids::NodeId;
 
 use super::tls::{self, Guarded};
 use super::{NATIVE_DEFAULT, checked};
-use crate::access::login::Demand;
 use crate::cli::config::Values;
 use crate::cli::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
 use crate::cli::config::keys::parse_demand;
 use crate::cli::config::peers::{parse_join, parse_peers};
-use crate::cli::failure::Failure;
-use crate::cli::size::parse_size;
-use crate::peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
-use crate::serve::{ServeOptions, Setup};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Cluster")]

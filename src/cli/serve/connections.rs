@@ -1,12 +1,12 @@
 //! How many connections clients may have, by the flags and settings of a broker.
 
 use clap::Args;
+use ringmain_commands::failure::Failure;
+use ringmain_server::serve::Setup;
 
 use super::checked;
 use crate::cli::config::Values;
 use crate::cli::config::keys::parse_rate;
-use crate::cli::failure::Failure;
-use crate::serve::Setup;
 
 const OF_NODE: &str = "listen.connections_max";
 const OF_ADDRESS: &str = "listen.connections_per_address";

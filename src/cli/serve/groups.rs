@@ -1,12 +1,12 @@
 //! How consumer groups are coordinated, by the flags and settings of a broker.
 
 use clap::Args;
+use ringmain_commands::failure::Failure;
+use ringmain_metadata::coordinator_settings::GroupSettings;
 
 use super::checked;
 use crate::cli::config::Values;
 use crate::cli::config::keys::{parse_heartbeat_interval, parse_members, parse_span};
-use crate::cli::failure::Failure;
-use crate::groups::GroupSettings;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Consumer groups")]

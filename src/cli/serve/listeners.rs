@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
+use ringmain_commands::failure::Failure;
+use ringmain_node::peer::RPC_PORT_DEFAULT;
+use ringmain_server::serve::{RPC_SHARDS_PORT, overlap};
 use ringmain_wire::ids::NodeId;
 
 use super::cluster::{self, Cluster};
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
-use crate::cli::failure::Failure;
-use crate::peer::RPC_PORT_DEFAULT;
-use crate::serve::{RPC_SHARDS_PORT, overlap};
 
 /// Whether node `node` can listen wherever it is told to. The kernel may give two listeners of one process the same port, and then
 /// each gets a part of the clients of both.
@@ -54,8 +54,9 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
+    use ringmain_commands::common::Format;
+
     use super::*;
-    use crate::cli::arguments::Format;
 
     /// What is said of these settings on a host of four cores.
     fn check(settings: &[(&'static str, &str)]) -> Result<(), Failure> {

@@ -3,15 +3,15 @@
 use core::time::Duration;
 
 use clap::Args;
+use ringmain_access::certificates::UserRules;
+use ringmain_access::login::Demand;
+use ringmain_commands::failure::Failure;
 
 use super::checked;
-use crate::access::certificates::UserRules;
-use crate::access::login::Demand;
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
 use crate::cli::config::keys::{find, parse_demand};
 use crate::cli::config::periods::parse_lifetime;
-use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArguments {

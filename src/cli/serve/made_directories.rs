@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::boot::disk::DataDirectory;
+use ringmain_server::boot::disk::DataDirectory;
 
 /// What a start puts into a new data directory before its ports are bound.
 const BEFORE_ANYTHING_IS_STORED: &[&str] = &["lock", ".direct-io-probe"];

@@ -135,8 +135,8 @@ fn the_scrub_has_a_rate_and_a_period_or_is_off() {
 
 #[test]
 fn a_node_with_peers_keeps_the_id_in_its_directory() {
-    use crate::boot::disk::DataDirectory;
-    use crate::boot::{BootOptions, Entropy, boot};
+    use ringmain_server::boot::disk::DataDirectory;
+    use ringmain_server::boot::{BootOptions, Entropy, boot};
 
     let root = tempfile::tempdir().unwrap();
     let flags = ["--data-dir", root.path().to_str().unwrap(), "--peers", "1@127.0.0.1:5,2@127.0.0.1:6"];

@@ -1,18 +1,18 @@
 //! TLS by the flags and settings of a broker.
 
 use clap::Args;
+use ringmain_access::login::Demand;
+use ringmain_commands::clock::now;
+use ringmain_commands::failure::{EXIT_FAILED, Failure};
+use ringmain_commands::number::parse_node;
+use ringmain_server::boot::disk::stored_node;
+use ringmain_tls::{Tls, TlsSettings, certified_node};
 use ringmain_wire::ids::NodeId;
 
 use super::checked;
-use crate::access::login::Demand;
-use crate::boot::disk::stored_node;
-use crate::cli::clock::now;
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
 use crate::cli::config::keys::{find, parse_demand, parse_path, parse_tls};
-use crate::cli::config::peers::parse_node;
-use crate::cli::failure::{EXIT_FAILED, Failure};
-use crate::tls::{Tls, TlsSettings, certified_node};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "TLS")]

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use clap::Args;
+use ringmain_commands::failure::Failure;
+use ringmain_server::serve::{Setup, TraceSettings};
 
 use super::checked;
 use crate::cli::config::Values;
 use crate::cli::config::keys::traces::{CA, HEADERS_FILE, RATE, URL, parse_rate};
-use crate::cli::failure::Failure;
-use crate::serve::{Setup, TraceSettings};
 
 #[derive(Debug, Args)]
 pub(super) struct TraceArguments {

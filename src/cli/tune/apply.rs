@@ -6,16 +6,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::{write_document, write_text};
 use ringmain_tuning::change::{Change, apply, plan};
 use ringmain_tuning::check::{CHECKS, Finding, Fix, Setting, check};
 use ringmain_tuning::live::{self, RECORD_DEFAULT, RunningHost};
 use serde::Serialize;
 
 use super::spoken;
-use crate::cli::arguments::Format;
 use crate::cli::config::keys::parse_path;
-use crate::cli::failure::Failure;
-use crate::cli::output::{write_document, write_text};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

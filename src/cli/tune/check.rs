@@ -5,16 +5,16 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::{Table, write_document, write_text};
 use ringmain_tuning::capture::Capture;
 use ringmain_tuning::check::{Cost, Finding, Fix, Setting, Verdict, check};
 use ringmain_tuning::live;
 use serde::Serialize;
 
 use super::FixDocument;
-use crate::cli::arguments::Format;
 use crate::cli::config::keys::parse_path;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Table, write_document, write_text};
 
 /// Exit code where something costs latency that can be changed.
 const EXIT_TUNABLE: u8 = 10;
@@ -208,8 +208,9 @@ impl<'a> FindingDocument<'a> {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_node::peer::RPC_PORT_DEFAULT;
+
     use super::*;
-    use crate::peer::RPC_PORT_DEFAULT;
 
     /// A host with `discard`, a scheduler, and much that cannot be seen.
     fn findings() -> Vec<Finding> {

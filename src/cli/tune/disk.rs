@@ -8,19 +8,19 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_bench::latency::LatencySummary;
 use ringmain_bench::limit::{LimitError, LimitOptions, StreamReport, SyncedWrites, measure_closed_loop};
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::{EXIT_FAILED, Failure};
+use ringmain_commands::output::{Progress, Table, write_document, write_text};
+use ringmain_server::boot::disk::DataDirectory;
+use ringmain_server::serve::ServeError;
 use ringmain_tuning::disk::{
     Advice, DEPTHS, FILE_NAME, GROUP_BYTES, smallest_sufficient, usual_or_clearly_better,
 };
 use ringmain_tuning::live;
+use ringmain_wire::plural::counted;
 use serde::Serialize;
 
-use crate::boot::disk::DataDirectory;
-use crate::cli::arguments::Format;
 use crate::cli::config::keys::parse_path;
-use crate::cli::failure::{EXIT_FAILED, Failure};
-use crate::cli::output::{Progress, Table, write_document, write_text};
-use crate::plural::counted;
-use crate::serve::ServeError;
 
 /// The smallest write of a log.
 const BLOCK_BYTES: usize = 4096;

@@ -6,6 +6,8 @@ mod disk;
 mod revert;
 
 use clap::Subcommand;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
 use ringmain_tuning::check::Fix;
 use serde::Serialize;
 
@@ -13,8 +15,6 @@ use self::apply::ApplyArguments;
 use self::check::CheckArguments;
 use self::disk::DiskArguments;
 use self::revert::RevertArguments;
-use super::arguments::Format;
-use super::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TuneVerb {

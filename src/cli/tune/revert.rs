@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use ringmain_commands::common::Format;
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::{write_document, write_text};
 use ringmain_tuning::change::{Change, revert};
 use ringmain_tuning::live::{RECORD_DEFAULT, RunningHost};
 use serde::Serialize;
 
 use super::apply::{Refused, record_failure, refuse_failed};
 use super::spoken;
-use crate::cli::arguments::Format;
-use crate::cli::failure::Failure;
-use crate::cli::output::{write_document, write_text};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -9,18 +9,18 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use serde_json::json;
 
-use crate::gateway::App;
-use crate::gateway::answer::json;
-use crate::gateway::body::command;
-use crate::gateway::callers::By;
-use crate::gateway::guard::check_is_of_console;
-use crate::gateway::passwords::{Basic, Slot};
-use crate::gateway::problem::Problem;
-use crate::gateway::server::Sender;
-use crate::gateway::traffic::now;
+use crate::App;
+use crate::answer::json;
+use crate::body::command;
+use crate::callers::By;
+use crate::guard::check_is_of_console;
+use crate::passwords::{Basic, Slot};
+use crate::problem::Problem;
+use crate::server::Sender;
+use crate::traffic::now;
 
 /// Where that is. Browsers send the cookie to whatever lies beside it.
-pub(in crate::gateway) const PATH: &str = "/session";
+pub(crate) const PATH: &str = "/session";
 
 pub(super) fn route() -> MethodRouter<Arc<App>> {
     get(tell).post(log_in).delete(log_out)

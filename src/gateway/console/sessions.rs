@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
+use ringmain_access::vouching::Voucher;
 use ringmain_client::scram::Nonces;
 use tokio::time::Instant;
 
-use crate::access::vouching::Voucher;
-use crate::gateway::passwords::Slot;
+use crate::passwords::Slot;
 
 /// For how long a login is known.
 const KNOWN_FOR: Duration = Duration::from_hours(12);
@@ -21,7 +21,7 @@ const SESSIONS_EACH: usize = 20;
 
 /// Everybody who has logged in at the console and not out again. Kept in memory alone: a restart ends all.
 #[derive(Debug)]
-pub(in crate::gateway) struct Sessions {
+pub(crate) struct Sessions {
     /// Another name for each start: browsers send cookies to all ports of a host, and other nodes may have theirs there.
     cookie: String,
     open: Mutex<Open>,
@@ -36,15 +36,15 @@ struct Open {
 
 /// Somebody who has logged in.
 #[derive(Clone, Debug)]
-pub(in crate::gateway) struct Session {
-    pub(in crate::gateway) user: Arc<str>,
+pub(crate) struct Session {
+    pub user: Arc<str>,
     /// Whether his password is still the same.
-    pub(in crate::gateway) password: Slot,
+    pub(crate) password: Slot,
     until: Instant,
 }
 
 impl Sessions {
-    pub(in crate::gateway) fn new(voucher: &Voucher) -> Self {
+    pub(crate) fn new(voucher: &Voucher) -> Self {
         let draw = |purpose: &str| {
             let digest = voucher.digest(&[b"console", purpose.as_bytes()]);
             *digest.as_ref().first_chunk::<32>().expect("a digest of 256 bits")
@@ -55,13 +55,7 @@ impl Sessions {
     }
 
     /// Somebody has logged in. Gives the cookie; `is_encrypted`: his browser may only send it so.
-    pub(in crate::gateway) fn begin(
-        &self,
-        now: Instant,
-        user: Arc<str>,
-        password: Slot,
-        is_encrypted: bool,
-    ) -> String {
+    pub(crate) fn begin(&self, now: Instant, user: Arc<str>, password: Slot, is_encrypted: bool) -> String {
         let mut open = self.lock();
         open.sessions.retain(|_, session| now < session.until);
         // Nobody who logs in again and again logs others out.
@@ -80,14 +74,14 @@ impl Sessions {
     }
 
     /// Who has logged in with the cookie that these headers have, if anybody.
-    pub(in crate::gateway) fn find(&self, now: Instant, headers: &HeaderMap) -> Option<Session> {
+    pub(crate) fn find(&self, now: Instant, headers: &HeaderMap) -> Option<Session> {
         let open = self.lock();
         let mut sessions = self.tokens(headers).filter_map(|token| open.sessions.get(token));
         sessions.find(|session| now < session.until).cloned()
     }
 
     /// He has logged out, or is no longer who he was. Gives a cookie that takes the place of his, and is gone at once.
-    pub(in crate::gateway) fn end(&self, headers: &HeaderMap) -> String {
+    pub(crate) fn end(&self, headers: &HeaderMap) -> String {
         let mut open = self.lock();
         self.tokens(headers).for_each(|token| drop(open.sessions.remove(token)));
         self.cookie("", Duration::ZERO, false)
@@ -115,7 +109,7 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gateway::traffic::now;
+    use crate::traffic::now;
 
     /// What a browser sends that was given this.
     fn sent(cookie: &str) -> HeaderMap {

@@ -10,6 +10,11 @@ use axum::response::Response;
 use ringmain_client::{Start, TimestampMs};
 
 pub(super) use self::progress::{CommittedDocument, Progress, ProgressDocument, commit, committed};
+use ringmain_admin::consumers::{Place, carry_out, explain as findings, look, plan};
+use ringmain_admin::documents::{
+    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, Schema, SeekDocument, requests,
+};
+
 use super::App;
 use super::answer::{At, json};
 use super::body::command;
@@ -19,10 +24,6 @@ use super::live::{self, Watching};
 use super::messages::place::start_of;
 use super::problem::Problem;
 use super::query::{Parameter, Query};
-use crate::consumers::{Place, carry_out, explain as findings, look, plan};
-use crate::documents::{
-    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, Schema, SeekDocument, requests,
-};
 
 /// Those of `GET /v1/groups`.
 pub(super) const LIST: &[Parameter] =

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use ringmain_admin::consumers::unknown_ends;
+use ringmain_admin::documents::{answers, requests};
 use ringmain_client::{GroupOffset, Offset, PartitionIndex};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
 
-use crate::consumers::unknown_ends;
-use crate::documents::{answers, requests};
-use crate::gateway::App;
-use crate::gateway::answer::{At, json};
-use crate::gateway::body::command;
-use crate::gateway::callers::By;
-use crate::gateway::live::{self, Watching};
-use crate::gateway::messages::Reader;
-use crate::gateway::problem::Problem;
+use crate::App;
+use crate::answer::{At, json};
+use crate::body::command;
+use crate::callers::By;
+use crate::live::{self, Watching};
+use crate::messages::Reader;
+use crate::problem::Problem;
 
 requests! {
     /// How far a group is in a partition: either the record that it has worked through last, or the next one.
@@ -52,7 +52,7 @@ impl ProgressDocument {
 }
 
 /// `PUT /v1/topics/{topic}/consumers/{group}/offsets`.
-pub(in crate::gateway) async fn commit(
+pub(crate) async fn commit(
     By(caller): By,
     At((topic, group)): At<(String, String)>,
     request: Request,
@@ -95,7 +95,7 @@ pub(in crate::gateway) async fn commit(
 }
 
 /// `GET /v1/topics/{topic}/consumers/{group}/offsets`.
-pub(in crate::gateway) async fn committed(
+pub(crate) async fn committed(
     State(app): State<Arc<App>>,
     by: By,
     At((topic, group)): At<(String, String)>,

@@ -2,7 +2,7 @@
 
 use ringmain_client::Record;
 
-use crate::gateway::query::Query;
+use crate::query::Query;
 
 /// What a record has to hold; nothing where nothing was asked for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ mod tests {
     use ringmain_client::{Offset, PartitionIndex, TimestampMs};
 
     use super::*;
-    use crate::gateway::messages::read::READ;
+    use crate::messages::read::READ;
 
     fn takes(query: &str) -> bool {
         let record = Record {

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ringmain_admin::documents::Schema;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::documents::Schema;
-use crate::gateway::body::{not_understood, object};
-use crate::gateway::problem::Problem;
+use crate::body::{not_understood, object};
+use crate::problem::Problem;
 
 /// Records in one request.
 const RECORDS_MAX: usize = 10_000;
@@ -46,7 +46,7 @@ impl Form {
 
 /// A record to be produced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::gateway) struct NewRecord {
+pub(crate) struct NewRecord {
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -56,7 +56,7 @@ pub(in crate::gateway) struct NewRecord {
 
 /// The records of a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::gateway) enum Records {
+pub(crate) enum Records {
     /// One, answered by where it is.
     One(NewRecord),
     /// Several, answered by a list.
@@ -214,7 +214,7 @@ impl Records {
     }
 
     /// What [`Records::from_json`] takes.
-    pub(in crate::gateway) fn schema() -> Value {
+    pub(crate) fn schema() -> Value {
         let bytes = json!({
             "description": "Text; {\"base64\": …} for bytes; any other JSON is stored as it is written; null for none.",
         });

@@ -4,12 +4,12 @@ use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use ringmain_admin::consumers::unknown_ends;
 use ringmain_client::{Client, Offset, PartitionIndex, Start, TimestampMs};
 use ringmain_wire::ids::PartitionId;
 
-use crate::consumers::unknown_ends;
-use crate::gateway::problem::Problem;
-use crate::gateway::query::Query;
+use crate::problem::Problem;
+use crate::query::Query;
 
 /// Partitions that one request may name, or an event.
 const NAMED_MAX: usize = 1_000;
@@ -206,7 +206,7 @@ fn check(
 }
 
 /// `start`, `end`, an offset, or with a minus sign so many records before the end.
-pub(in crate::gateway) fn start_of(text: &str) -> Result<Start, Problem> {
+pub(crate) fn start_of(text: &str) -> Result<Start, Problem> {
     match (text, text.parse::<i64>()) {
         ("start", _) => Ok(Start::Beginning),
         ("end", _) => Ok(Start::End),
@@ -221,7 +221,7 @@ pub(in crate::gateway) fn start_of(text: &str) -> Result<Start, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gateway::messages::read::READ;
+    use crate::messages::read::READ;
 
     fn selection(query: &str) -> Result<Selection, Problem> {
         Selection::of(&Query::parse(&format!("/x?{query}").parse().unwrap(), READ)?, Start::Beginning)

@@ -6,27 +6,26 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use ringmain_admin::documents::{Schema, answers};
 use ringmain_client::{ClientError, Delivered, ErrorCode};
 use serde_json::{Value, json};
 
 use super::form::{Form, NewRecord, Records};
 use super::once::{Answered, Clients, check_key, name_of};
-use crate::documents::{Schema, answers};
-use crate::gateway::App;
-use crate::gateway::answer::{At, json_with};
-use crate::gateway::callers::By;
-use crate::gateway::problem::Problem;
-use crate::gateway::query::{Parameter, Query};
-use crate::gateway::traffic;
+use crate::answer::{At, json_with};
+use crate::callers::By;
+use crate::problem::Problem;
+use crate::query::{Parameter, Query};
+use crate::{App, traffic};
 
 /// Largest body.
-pub(in crate::gateway) const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// What a header takes beside its text, which may be less.
 const HEADER_BYTES: usize = 64;
 
 /// For records that do not say it themselves.
-pub(in crate::gateway) const PRODUCE: &[Parameter] = &[
+pub(crate) const PRODUCE: &[Parameter] = &[
     Parameter { name: "key", what: "The key of records that have none in the body.", schema: String::schema },
     Parameter {
         name: "partition",
@@ -36,7 +35,7 @@ pub(in crate::gateway) const PRODUCE: &[Parameter] = &[
 ];
 
 /// What else says how.
-pub(in crate::gateway) const HEADERS: &[Parameter] = &[Parameter {
+pub(crate) const HEADERS: &[Parameter] = &[Parameter {
     name: "Idempotency-Key",
     what: "Names the request, so that it is carried out once however often it is sent within an hour.",
     schema: || json!({ "type": "string", "minLength": 1, "maxLength": 255 }),
@@ -57,7 +56,7 @@ answers! {
 }
 
 /// What is given for one record, and for several.
-pub(in crate::gateway) fn places_schema() -> Value {
+pub(crate) fn places_schema() -> Value {
     json!({ "oneOf": [PlaceDocument::schema(), PlacesDocument::schema()] })
 }
 
@@ -71,7 +70,7 @@ impl PlaceDocument {
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Answers when all records are on stable storage, as their topic means it.
-pub(in crate::gateway) async fn produce(
+pub(crate) async fn produce(
     State(app): State<Arc<App>>,
     By(caller): By,
     At(topic): At<String>,
@@ -197,7 +196,7 @@ mod tests {
     use axum::http::HeaderValue;
 
     use super::*;
-    use crate::gateway::testing::{Stand, TOPIC};
+    use crate::testing::{Stand, TOPIC};
 
     #[test]
     fn a_request_has_one_idempotency_key() {

@@ -9,7 +9,7 @@ use ringmain_client::{
 use tokio::time::Instant;
 
 use super::form::NewRecord;
-use crate::gateway::traffic;
+use crate::traffic;
 
 /// Largest record, its broker willing.
 const RECORD_BYTES_MAX: usize = 15 * 1024 * 1024;
@@ -22,7 +22,7 @@ const USED_FOR: Duration = Duration::from_secs(600);
 
 /// Producers that no request has.
 #[derive(Debug, Default)]
-pub(in crate::gateway) struct Producers {
+pub(crate) struct Producers {
     /// Each with the time when it was opened.
     idle: Mutex<Vec<(Instant, Producer)>>,
 }

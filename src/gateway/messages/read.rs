@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
+use ringmain_admin::documents::{RecordDocument, Schema, answers};
 use ringmain_client::Start;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -18,15 +19,14 @@ use super::place::Selection;
 use super::reader::Reader;
 use super::scan::Scan;
 use super::watch::watch;
-use crate::documents::{RecordDocument, Schema, answers};
-use crate::gateway::answer::{At, json as answer};
-use crate::gateway::callers::{By, Caller};
-use crate::gateway::live::{Watching, come_again};
-use crate::gateway::problem::Problem;
-use crate::gateway::query::{Parameter, Query};
-use crate::gateway::room::Place;
-use crate::gateway::server::closed;
-use crate::gateway::{App, traffic};
+use crate::answer::{At, json as answer};
+use crate::callers::{By, Caller};
+use crate::live::{Watching, come_again};
+use crate::problem::Problem;
+use crate::query::{Parameter, Query};
+use crate::room::Place;
+use crate::server::closed;
+use crate::{App, traffic};
 
 /// Records in an answer unless told otherwise, and at most.
 const LIMIT_DEFAULT: usize = 500;
@@ -39,7 +39,7 @@ const WAIT_MS_MAX: u64 = 30_000;
 const SCAN_WITHIN: Duration = Duration::from_secs(5);
 
 /// Those of reading and watching.
-pub(in crate::gateway) const READ: &[Parameter] = &[
+pub(crate) const READ: &[Parameter] = &[
     Parameter {
         name: "partition",
         what: "Which partition, or several with commas between them; all if it is left out.",
@@ -77,7 +77,7 @@ pub(in crate::gateway) const READ: &[Parameter] = &[
 ];
 
 /// What else says where to begin.
-pub(in crate::gateway) const HEADERS: &[Parameter] = &[Parameter {
+pub(crate) const HEADERS: &[Parameter] = &[Parameter {
     name: "Last-Event-ID",
     what: "Go on behind this event of a stream. Browsers send it by themselves when they come back.",
     schema: String::schema,
@@ -96,7 +96,7 @@ answers! {
 
 /// Records, and where to go on.
 #[derive(Serialize)]
-pub(in crate::gateway) struct MessagesDocument {
+pub(crate) struct MessagesDocument {
     /// Each a [`RecordDocument`].
     messages: Vec<Box<RawValue>>,
     next: Vec<PositionDocument>,
@@ -118,7 +118,7 @@ impl Schema for MessagesDocument {
 
 /// How much an answer may hold, and how long it may take.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::gateway) struct Limits {
+pub(crate) struct Limits {
     records: usize,
     wait: Duration,
 }
@@ -128,7 +128,7 @@ impl Limits {
     ///
     /// # Errors
     /// When they are out of range.
-    pub(in crate::gateway) fn of(query: &Query) -> Result<Self, Problem> {
+    pub(crate) fn of(query: &Query) -> Result<Self, Problem> {
         Ok(Self {
             records: query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT),
             wait: Duration::from_millis(query.number("wait_ms", 0..=WAIT_MS_MAX)?.unwrap_or(0)),
@@ -137,7 +137,7 @@ impl Limits {
 }
 
 /// Gives records that are there, or waits for some; to who asks for events, each as it comes.
-pub(in crate::gateway) async fn read(
+pub(crate) async fn read(
     State(app): State<Arc<App>>,
     By(caller): By,
     At(topic): At<String>,
@@ -149,7 +149,7 @@ pub(in crate::gateway) async fn read(
 }
 
 /// The same for a consumer group: from where it is, unless something else is asked for. `GET …/consumers/{group}/messages`.
-pub(in crate::gateway) async fn read_on(
+pub(crate) async fn read_on(
     State(app): State<Arc<App>>,
     By(caller): By,
     At((topic, group)): At<(String, String)>,
@@ -283,7 +283,7 @@ fn deadline(began: Instant, is_behind: bool, has_none: bool, wait: Duration) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gateway::testing::{Stand, TOPIC};
+    use crate::testing::{Stand, TOPIC};
 
     /// Records that are looked for, and the size of those between them.
     const FOUND: usize = 160;

@@ -5,25 +5,25 @@ use std::time::Duration;
 use ringmain_client::{Client, GroupPartition, PartitionIndex};
 use tokio::time::Instant;
 
-use crate::gateway::traffic;
+use crate::traffic;
 
 /// How often it is told while somebody reads on.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
 /// Somebody who reads a topic for a group.
 #[derive(Debug)]
-pub(in crate::gateway) struct Reader {
+pub(crate) struct Reader {
     group: String,
     told: Option<Instant>,
 }
 
 impl Reader {
-    pub(in crate::gateway) fn of(group: String) -> Self {
+    pub(crate) fn of(group: String) -> Self {
         Self { group, told: None }
     }
 
     /// It reads these partitions now. Nobody waits for the coordinator.
-    pub(in crate::gateway) fn reads(
+    pub(crate) fn reads(
         &mut self,
         client: &Client,
         topic: &str,

@@ -10,7 +10,7 @@ use ringmain_client::{
 use tokio::time::timeout;
 
 use super::place::Reading;
-use crate::gateway::problem::Problem;
+use crate::problem::Problem;
 
 /// What may be fetched ahead for one request.
 const PREFETCH_BYTES_MAX: u32 = 1024 * 1024;

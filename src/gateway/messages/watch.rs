@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
+use ringmain_admin::documents::RecordDocument;
 use ringmain_client::{Client, PartitionIndex, Record, Topic};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -13,11 +14,10 @@ use super::filter::Filter;
 use super::place::{Reading, Selection, check_few};
 use super::reader::Reader;
 use super::scan::{Scan, check_topic};
-use crate::documents::RecordDocument;
-use crate::gateway::callers::Caller;
-use crate::gateway::live::{Events, SILENT_AT_MOST};
-use crate::gateway::problem::Problem;
-use crate::gateway::{App, traffic};
+use crate::callers::Caller;
+use crate::live::{Events, SILENT_AT_MOST};
+use crate::problem::Problem;
+use crate::{App, traffic};
 
 /// A partition that lost its leader has another one by then, unless this node is cut off.
 const LED_AGAIN_WITHIN: Duration = Duration::from_secs(1);
@@ -199,9 +199,9 @@ mod tests {
     use ringmain_client::{CreateTopicRequest, ErrorCode, Offset, Start};
 
     use super::*;
-    use crate::gateway::messages::read::READ;
-    use crate::gateway::query::Query;
-    use crate::gateway::testing::{Stand, TOPIC};
+    use crate::messages::read::READ;
+    use crate::query::Query;
+    use crate::testing::{Stand, TOPIC};
 
     const FOLLOWERS: usize = 4;
     const RECORDS: usize = 4;

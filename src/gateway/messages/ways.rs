@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ringmain_client::{Client, ClientError, Topic};
+use ringmain_wire::work::work_of;
 use tokio::time::Instant;
 
 use super::producers::Producers;
-use crate::gateway::broker::Broker;
-use crate::hot::work_of;
+use crate::broker::Broker;
 
 /// So much work within a second is much: far less than makes a partition hot, which others may help to do.
 const MUCH_WORK: u64 = 256 << 10;
@@ -50,7 +50,7 @@ impl Way {
 
 /// Those of one caller.
 #[derive(Debug, Default)]
-pub(in crate::gateway) struct Ways(Mutex<Known>);
+pub(crate) struct Ways(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -100,7 +100,7 @@ impl Ways {
     }
 
     /// Closes those that nobody has used for a while.
-    pub(in crate::gateway) fn close_idle(&self, now: Instant) {
+    pub(crate) fn close_idle(&self, now: Instant) {
         self.lock().open.retain(|_, open| !open.is_idle() || now < open.used + KEPT_FOR);
     }
 
@@ -127,7 +127,7 @@ mod tests {
     use ringmain_client::Security;
 
     use super::*;
-    use crate::gateway::traffic;
+    use crate::traffic;
 
     const LARGE: usize = 1 << 20;
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_admin::consumers::{Share, Unread, first_unread};
 use ringmain_client::{
     Client, ClientError, GroupListing, GroupOffset, PartitionEnds, PartitionIndex, TimestampMs,
 };
@@ -10,7 +11,6 @@ use ringmain_wire::native::messages::TopicMetadata;
 use tokio::task::JoinSet;
 
 use super::exposition::{Exposition, Kind, label};
-use crate::consumers::{Share, Unread, first_unread};
 
 /// Groups that have series of their own, and partitions of all of them: names of groups come from clients.
 const GROUPS_MAX: usize = 1_000;

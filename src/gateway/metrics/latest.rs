@@ -8,7 +8,7 @@ use ringmain_client::ClientError;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::gateway::traffic::now;
+use crate::traffic::now;
 
 /// For how long something is told where nothing newer can be had: over two scrapes a minute apart.
 const TOLD_FOR: Duration = Duration::from_secs(2 * 60);

@@ -1,11 +1,10 @@
 //! What each shard tells of itself: everything that `ringmain cluster info` shows.
 
+use ringmain_metadata::health::{of_counter, rollout_waits_for};
+use ringmain_metadata::level::HELD_BACK;
 use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, StagesResponse, StatsResponse};
 
 use super::exposition::{Exposition, Kind, label};
-use crate::cluster::behind::of_counter;
-use crate::cluster::rollout;
-use crate::metadata::level::HELD_BACK;
 
 /// The broker's names of its numbers, theirs as metrics, and what they are. Prometheus has milliseconds in seconds.
 const NUMBERS: &[(&str, &str, &str)] = &[
@@ -250,7 +249,7 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
 /// Whether only the name of a number says which node it is about: no series can be made of such.
 fn names_a_node(counter: &Counter) -> bool {
     of_counter(counter).is_some()
-        || rollout::node_of(counter).is_some()
+        || rollout_waits_for(counter).is_some()
         || counter.name.starts_with(HELD_BACK)
 }
 
@@ -291,11 +290,11 @@ fn histogram(exposition: &mut Exposition, name: &str, labels: &str, latency: &St
 
 #[cfg(test)]
 mod tests {
+    use ringmain_admin::documents::HealthDocument;
     use ringmain_wire::ids::ShardId;
     use ringmain_wire::native::messages::{LatencyBucket, MemoryUse, ShardStats};
 
     use super::*;
-    use crate::documents::HealthDocument;
 
     /// Of these, nodes tell health in words of their own.
     const IN_WORDS: [&str; 2] = ["without_quorum", "clock_difference_ms"];
@@ -303,7 +302,7 @@ mod tests {
     #[test]
     fn whatever_health_tells_of_has_a_rule_that_alerts_and_is_documented() {
         let rules = include_str!("../../cli/generate/rules.yaml");
-        let page = include_str!("../../../docs/http.md");
+        let page = include_str!("../../../docs/metrics.md");
         for (name, metric, _) in NUMBERS {
             let counters = vec![Counter { name: (*name).to_owned(), value: 1 }];
             let shards = vec![ShardStats { counters, ..ShardStats::default() }];

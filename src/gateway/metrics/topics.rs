@@ -127,8 +127,9 @@ fn write_partitions(exposition: &mut Exposition, rows: &[Row]) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+
+    use super::*;
 
     fn topic(number: u8, partitions: u32) -> TopicMetadata {
         let partition = |index| PartitionMetadata {

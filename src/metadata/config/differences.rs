@@ -4,7 +4,7 @@ use super::known_keys::WITHOUT_EFFECT;
 use super::{MAX_MESSAGE_BYTES_LIMIT, normalized};
 
 /// What happens here instead of what this value does in Kafka, for people; `None` where the effect is the same.
-pub(crate) fn difference(key: &str, value: &str) -> Option<String> {
+pub fn difference(key: &str, value: &str) -> Option<String> {
     let value = normalized(key, value);
     match key {
         "compression.type" if value != "producer" => Some(

@@ -7,10 +7,10 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 use super::{AlterTopic, Decided, Refusal, known};
-use crate::metadata::catalog::{Catalog, Change, Topic};
-use crate::metadata::config;
-use crate::metadata::group_settings::find_stored;
-use crate::metadata::level::Level;
+use crate::catalog::{Catalog, Change, Topic};
+use crate::config;
+use crate::group_settings::find_stored;
+use crate::level::Level;
 
 /// Most bytes of a topic's settings. Each change writes down all of them.
 const CONFIGS_BYTES_MAX: usize = 256 * 1024;
@@ -45,7 +45,7 @@ pub(super) fn alter(
 }
 
 /// Whether settings can be changed so.
-pub(crate) fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
+pub fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
     match catalog.by_name(&request.name) {
         Some(topic) => altered(topic, request).map(drop),
         None => request.set.iter().try_for_each(|entry| check_config(&request.name, entry)),

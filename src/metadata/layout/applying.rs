@@ -9,8 +9,8 @@ use ringmain_wire::native::layout::Recovery;
 use super::places::Rows;
 use super::spread::{self, Avoided, Racked};
 use super::{LayoutChange, Move, Placed, Step, planning};
-use crate::metadata::catalog::Catalog;
-use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
+use crate::catalog::Catalog;
+use crate::controller::REPLICATION_FACTOR_DEFAULT;
 
 /// The copy that the node of `copy` has now.
 fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {
@@ -25,7 +25,7 @@ impl Catalog {
 
     /// The partitions of a topic from `first` on come into being. Each votes with the disk that its node has now: one that is gone never
     /// does, and two of those would leave no majority.
-    pub(in crate::metadata) fn place(&mut self, id: TopicId, first: u32) {
+    pub(crate) fn place(&mut self, id: TopicId, first: u32) {
         let Some(topic) = self.topics.get(&id).filter(|topic| first < topic.partitions) else { return };
         let added = topic.partitions - first;
         let width = match first {
@@ -48,7 +48,7 @@ impl Catalog {
     }
 
     /// These nodes have founded the cluster, or have other disks by now.
-    pub(in crate::metadata) fn set_members(&mut self, founder: NodeId, members: &[ReplicaId]) {
+    pub(crate) fn set_members(&mut self, founder: NodeId, members: &[ReplicaId]) {
         if self.has_layout() && !self.members.is_empty() {
             // Others may have come or gone since this was put into the log.
             self.members.iter_mut().for_each(|member| *member = current(members, *member));
@@ -63,7 +63,7 @@ impl Catalog {
     }
 
     /// A topic is gone.
-    pub(in crate::metadata) fn forget_moves(&mut self, topic: TopicId) {
+    pub(crate) fn forget_moves(&mut self, topic: TopicId) {
         let before = self.layout.moving.len();
         self.layout.moving.retain(|id| id.topic != topic);
         if self.layout.moving.len() < before {
@@ -72,7 +72,7 @@ impl Catalog {
     }
 
     /// Applies a change, and gives the partitions that it concerns.
-    pub(in crate::metadata) fn change_layout(&mut self, change: &LayoutChange) -> Vec<PartitionId> {
+    pub(crate) fn change_layout(&mut self, change: &LayoutChange) -> Vec<PartitionId> {
         self.layout.edition += 1;
         let voters: Vec<NodeId> = self.voters().map(|voter| voter.node).collect();
         let mut concerned = Vec::new();

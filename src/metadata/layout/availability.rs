@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use ringmain_wire::ids::{NodeId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
-use crate::metadata::catalog::{Catalog, Change};
+use crate::catalog::{Catalog, Change};
 
 /// The record of unavailable nodes, with one entry for each.
-pub(in crate::metadata) const UNAVAILABLE: TopicId = TopicId([0xfd; 16]);
+pub(crate) const UNAVAILABLE: TopicId = TopicId([0xfd; 16]);
 /// The record of the protocol versions of members.
 const PROTOCOLS: TopicId = TopicId([0xfc; 16]);
 
@@ -33,13 +33,13 @@ impl Availability {
 }
 
 /// The record that makes partitions created behind it avoid these nodes.
-pub(crate) fn unavailable(nodes: &[NodeId]) -> Change {
+pub fn unavailable(nodes: &[NodeId]) -> Change {
     let entry = |node: &NodeId| ConfigEntry { key: node.get().to_string(), value: String::new() };
     Change::AlterTopic { id: UNAVAILABLE, configs: nodes.iter().map(entry).collect() }
 }
 
 /// The record that these members speak these versions of the peer protocol.
-pub(crate) fn protocols(versions: &[(NodeId, u16)]) -> Change {
+pub fn protocols(versions: &[(NodeId, u16)]) -> Change {
     let entry = |(node, version): &(NodeId, u16)| ConfigEntry {
         key: node.get().to_string(),
         value: version.to_string(),
@@ -49,17 +49,17 @@ pub(crate) fn protocols(versions: &[(NodeId, u16)]) -> Change {
 
 impl Catalog {
     /// The nodes that new partitions avoid.
-    pub(crate) fn unavailable_nodes(&self) -> &[NodeId] {
+    pub fn unavailable_nodes(&self) -> &[NodeId] {
         &self.layout.availability.unavailable
     }
 
     /// The protocol version that a member spoke when a controller last heard it; 0 if none is recorded.
-    pub(crate) fn recorded_protocol(&self, node: NodeId) -> u16 {
+    pub fn recorded_protocol(&self, node: NodeId) -> u16 {
         self.layout.availability.protocols.get(&node).copied().unwrap_or(0)
     }
 
     /// Applies one of the two records; settings of any other id mean nothing here.
-    pub(in crate::metadata) fn apply_availability(&mut self, id: TopicId, entries: &[ConfigEntry]) {
+    pub(crate) fn apply_availability(&mut self, id: TopicId, entries: &[ConfigEntry]) {
         let availability = &mut self.layout.availability;
         let node = |entry: &ConfigEntry| entry.key.parse().ok().map(NodeId);
         if id == UNAVAILABLE {

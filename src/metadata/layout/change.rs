@@ -97,7 +97,7 @@ pub enum Rate {
 
 impl LayoutChange {
     /// What it changes, for the audit log.
-    pub(crate) fn words(&self) -> String {
+    pub fn words(&self) -> String {
         match self {
             Self::Admit { site, .. } => format!("the node at {}:{} joins", site.host, site.port),
             Self::Describe(_) => "addresses of nodes".to_owned(),
@@ -105,7 +105,7 @@ impl LayoutChange {
             Self::Leave { node, .. } => format!("node {node} stays"),
             Self::Forget(node) => format!("node {node} has left"),
             Self::Move { moves, .. } => {
-                format!("places of {}", crate::plural::counted(moves.len(), "partition"))
+                format!("places of {}", ringmain_wire::plural::counted(moves.len(), "partition"))
             }
             Self::Advance { .. } => "moves get on".to_owned(),
             Self::Rates { node: Some(node), .. } => format!("throttles of node {node}"),

@@ -4,24 +4,24 @@ use std::collections::BTreeSet;
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::plural::counted;
 
 use super::{LayoutChange, Move, Site, Step};
-use crate::metadata::catalog::{Catalog, Change};
-use crate::metadata::controller::{Decided, Refusal};
-use crate::plural::counted;
+use crate::catalog::{Catalog, Change};
+use crate::controller::{Decided, Refusal};
 
 /// Most members of a cluster: every shard talks to every shard of every other node.
 pub(crate) const NODES_MAX: usize = 64;
 /// Most partitions of one change.
-pub(crate) const MOVES_MAX: usize = 10_000;
+pub const MOVES_MAX: usize = 10_000;
 /// Longest name of a rack or a host, in bytes.
-pub(crate) const NAME_BYTES_MAX: usize = 255;
+pub const NAME_BYTES_MAX: usize = 255;
 /// Partitions that a message names one by one.
 const NAMED_MAX: usize = 10;
 
 /// Why a partition cannot be sent somewhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Unmovable {
+pub enum Unmovable {
     /// There is no such partition.
     Unknown,
     /// No node is named.
@@ -35,7 +35,7 @@ pub(crate) enum Unmovable {
 
 impl Unmovable {
     /// For people.
-    pub(crate) fn words(&self) -> String {
+    pub fn words(&self) -> String {
         match self {
             Self::Unknown => "there is no such partition".to_owned(),
             Self::Nowhere => "it needs one node at least".to_owned(),
@@ -52,7 +52,7 @@ impl Unmovable {
 }
 
 /// Whether a partition can be sent to these nodes.
-pub(crate) fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), Unmovable> {
+pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), Unmovable> {
     let topic = catalog.topic_of(id).ok_or(Unmovable::Unknown)?;
     let (copies, mut named) = (topic.copies(id.index), BTreeSet::new());
     for &node in nodes {
@@ -86,7 +86,7 @@ fn kept_from_leaving(catalog: &Catalog, nodes: &[NodeId]) -> Option<NodeId> {
 }
 
 /// Whether a node may be there.
-pub(crate) fn check_site(site: &Site) -> Result<(), String> {
+pub fn check_site(site: &Site) -> Result<(), String> {
     let is_host = |letter: char| letter.is_alphanumeric() || "-._:[]".contains(letter);
     if site.host.len() > NAME_BYTES_MAX || !site.host.chars().all(is_host) || site.port == 0 {
         return Err("no node can be found at its address".to_owned());
@@ -95,7 +95,7 @@ pub(crate) fn check_site(site: &Site) -> Result<(), String> {
 }
 
 /// Whether a rack may have that name.
-pub(crate) fn check_rack(rack: &str) -> Result<(), String> {
+pub fn check_rack(rack: &str) -> Result<(), String> {
     if rack.is_empty() || rack.len() > NAME_BYTES_MAX || rack.chars().any(char::is_control) {
         return Err(format!("the name of a rack has 1 to {NAME_BYTES_MAX} bytes, and no control characters"));
     }
@@ -103,12 +103,12 @@ pub(crate) fn check_rack(rack: &str) -> Result<(), String> {
 }
 
 /// Some of these names, and how many more there are.
-pub(crate) fn some_of(names: &[impl AsRef<str>]) -> String {
+pub fn some_of(names: &[impl AsRef<str>]) -> String {
     listed(names.iter().map(|name| name.as_ref().to_owned()))
 }
 
 /// The same of partitions.
-pub(crate) fn named(catalog: &Catalog, ids: &[PartitionId]) -> String {
+pub fn named(catalog: &Catalog, ids: &[PartitionId]) -> String {
     // People know their own topics.
     let mut ids = ids.to_vec();
     ids.sort_by_key(|&id| catalog.topic_of(id).is_some_and(|topic| topic.is_internal()));
@@ -122,7 +122,7 @@ fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
 }
 
 /// Decides, where these nodes have not said that they read such records.
-pub(in crate::metadata) fn decide(
+pub(crate) fn decide(
     catalog: &Catalog,
     wish: LayoutChange,
     outdated: &[NodeId],
@@ -169,7 +169,7 @@ pub(in crate::metadata) fn decide(
 }
 
 /// For who asks while a node may not understand it.
-pub(crate) fn too_early(node: NodeId) -> Refusal {
+pub fn too_early(node: NodeId) -> Refusal {
     let message = format!(
         "node {node} runs an older release, or has not been heard: nodes join and partitions move only once all nodes have run \
          this one together; start or upgrade that node"

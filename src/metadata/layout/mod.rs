@@ -9,12 +9,12 @@
 //! `availability` (which nodes are avoided), `planning` (moves that the cluster makes by itself).
 
 mod applying;
-pub(crate) mod availability;
+pub mod availability;
 mod change;
-pub(crate) mod deciding;
+pub mod deciding;
 mod places;
-pub(crate) mod planning;
-pub(crate) mod spread;
+pub mod planning;
+pub mod spread;
 #[cfg(test)]
 mod tests;
 
@@ -172,7 +172,7 @@ impl Catalog {
     }
 
     /// What became of a partition since it came into being, if it has ever moved.
-    pub(crate) fn placed(&self, id: PartitionId) -> Option<&Placed> {
+    pub fn placed(&self, id: PartitionId) -> Option<&Placed> {
         self.by_id(id.topic)?.places.placed(id.index)
     }
 

@@ -10,7 +10,7 @@ use super::Step;
 
 /// Of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Places {
+pub struct Places {
     /// Where partitions came into being, from each of these on; nothing on a node that never had a peer.
     first: Vec<(u32, Rows)>,
     moved: BTreeMap<PartitionIndex, Placed>,
@@ -25,7 +25,7 @@ pub(super) struct Rows {
 
 /// A partition that has moved, or is moving.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub struct Placed {
     settled: Vec<Seat>,
     moving: Option<Moving>,
     /// Its only copy when it first moved, if it had no other.
@@ -125,15 +125,15 @@ impl Places {
         self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(placed.seats()))
     }
 
-    pub(crate) fn target(&self, index: PartitionIndex) -> Vec<NodeId> {
+    pub fn target(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(placed.target()))
     }
 
-    pub(crate) fn settled(&self, index: PartitionIndex) -> Vec<NodeId> {
+    pub fn settled(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(&placed.settled))
     }
 
-    pub(crate) fn is_replicated(&self, index: PartitionIndex) -> bool {
+    pub fn is_replicated(&self, index: PartitionIndex) -> bool {
         self.row(index).len() > 1 || self.moved.contains_key(&index)
     }
 
@@ -168,16 +168,16 @@ impl Places {
 
 impl Placed {
     /// The edition of the layout that has last said anything of it.
-    pub(crate) const fn edition(&self) -> u64 {
+    pub const fn edition(&self) -> u64 {
         self.edition
     }
 
     /// The one that has last said where it is to be.
-    pub(crate) const fn serial(&self) -> u64 {
+    pub const fn serial(&self) -> u64 {
         self.serial
     }
 
-    pub(crate) const fn is_moving(&self) -> bool {
+    pub const fn is_moving(&self) -> bool {
         self.moving.is_some()
     }
 
@@ -230,12 +230,12 @@ impl Placed {
     }
 
     /// Whether that leader is yet to be permitted to change the voters.
-    pub(crate) fn lacks_permit(&self, step: &Step) -> bool {
+    pub fn lacks_permit(&self, step: &Step) -> bool {
         self.is_current(step) && self.permit != Some(step.epoch)
     }
 
     /// Whether the move is over if that leader says so.
-    pub(crate) fn ends_with(&self, step: &Step) -> bool {
+    pub fn ends_with(&self, step: &Step) -> bool {
         self.is_current(step) && self.is_moving()
     }
 

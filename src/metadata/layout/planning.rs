@@ -7,8 +7,8 @@ use ringmain_wire::ids::{NodeId, PartitionId};
 use super::Move;
 use super::deciding::MOVES_MAX;
 use super::spread::{Racked, sharing};
-use crate::metadata::catalog::{Catalog, Topic};
-use crate::metadata::controller::REPLICATION_FACTOR_DEFAULT;
+use crate::catalog::{Catalog, Topic};
+use crate::controller::REPLICATION_FACTOR_DEFAULT;
 
 const COPIES_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 
@@ -32,12 +32,12 @@ impl Counts {
 }
 
 /// Whether a topic is to get more copies now.
-pub(crate) fn grows(catalog: &Catalog, topic: &Topic) -> bool {
+pub fn grows(catalog: &Catalog, topic: &Topic) -> bool {
     topic.wants_copies && catalog.has_layout() && catalog.staying().count() >= COPIES_WANTED
 }
 
 /// Partitions that are to be sent somewhere, with how many copies each is to have.
-pub(crate) fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)> {
+pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)> {
     let leaving = catalog.layout.leaving();
     let topics = catalog.topics().map(|topic| (topic, grows(catalog, topic)));
     topics.filter(|(_, grows)| *grows || !leaving.is_empty()).flat_map(move |(topic, grows)| {
@@ -51,7 +51,7 @@ pub(crate) fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId,
 }
 
 /// Where they go, so many at most; only to nodes that are there.
-pub(crate) fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usize) -> Vec<Move> {
+pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usize) -> Vec<Move> {
     let unplanned: BTreeMap<PartitionId, usize> = unplanned(catalog).collect();
     if unplanned.is_empty() {
         return Vec::new();

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use ringmain_wire::ids::NodeId;
 
 /// A node, with its rack. One without is like a rack of its own.
-pub(crate) type Racked<'a> = (NodeId, Option<&'a str>);
+pub type Racked<'a> = (NodeId, Option<&'a str>);
 
 /// How many of `chosen` fail together with a node.
-pub(crate) fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
+pub fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
     chosen.iter().filter(|(_, other)| rack.is_some() && *other == rack).count()
 }
 

@@ -5,7 +5,7 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use super::deciding::decide;
 use super::planning::{plan, unplanned};
 use super::*;
-use crate::metadata::catalog::Change;
+use crate::catalog::Change;
 
 const ORDERS: TopicId = TopicId([1; 16]);
 const FIRST: PartitionId = PartitionId::new(ORDERS, PartitionIndex(0));

@@ -39,7 +39,7 @@ const GREETED_AT_MOST: Duration = Duration::from_secs(30);
 /// While clients arrive and all that they ask for is done at once; figures of it stand apart.
 const ONSET: Duration = Duration::from_secs(2);
 /// After so long nobody is waited for any more who does not take an answer, and all that was lent is back
-/// (`src/host/connection.rs`, `src/host/slow_clients.rs`).
+/// (`src/node/host/connection.rs`, `src/node/host/slow_clients.rs`).
 const CUT_OFF_AFTER: Duration = Duration::from_secs(42);
 /// What a client that means well may have been lent at any moment.
 const LENT_BYTES_REST: u64 = 2 << 20;

@@ -138,7 +138,7 @@ fn tests_about(patch: &str) -> [&'static str; 2] {
     if patch.contains("+++ b/shard/") {
         ["ringmain-shard", "store::tests::cluster"]
     } else {
-        ["ringmain", "boot::"]
+        ["ringmain-server", "boot::"]
     }
 }
 
@@ -357,10 +357,10 @@ mod tests {
 
     #[test]
     fn unit_tests_of_the_package_that_a_mutation_is_made_in_try_it() {
-        let [shard, broker] = ["shard/src/replica/refill.rs", "src/boot/mod.rs"]
+        let [shard, broker] = ["shard/src/replica/refill.rs", "src/server/boot/mod.rs"]
             .map(|path| tests_about(&format!("--- a/{path}\n+++ b/{path}\n")));
         assert_eq!(shard, ["ringmain-shard", "store::tests::cluster"]);
-        assert_eq!(broker, ["ringmain", "boot::"]);
+        assert_eq!(broker, ["ringmain-server", "boot::"]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod openapi;
 mod outages;
 mod partners;
 mod peers;
+mod public_api;
 mod ranges;
 mod test_broker;
 mod tls;

@@ -1,5 +1,7 @@
 //! The host that this process runs on: everything here reads or writes it.
 
+pub mod signals;
+
 mod settings;
 
 use std::collections::BTreeMap;

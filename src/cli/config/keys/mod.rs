@@ -7,16 +7,18 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ringmain_access::certificates::UserRules;
+use ringmain_access::login::Demand;
+use ringmain_commands::number::{parse_node, parse_number};
+use ringmain_commands::size::parse_size;
+use ringmain_commands::time::parse_duration;
+use ringmain_metadata::controller::PARTITIONS_MAX;
+use ringmain_metadata::layout::deciding::check_rack;
+use ringmain_server::serve::Driver;
+
 use super::addresses::{check_address, check_address_or_off, parse_advertised};
-use super::peers::{parse_join, parse_node, parse_peers};
+use super::peers::{parse_join, parse_peers};
 use super::periods::{parse_lifetime, parse_period};
-use crate::access::certificates::UserRules;
-use crate::access::login::Demand;
-use crate::cli::size::parse_size;
-use crate::cli::time::parse_duration;
-use crate::metadata::controller::PARTITIONS_MAX;
-use crate::metadata::layout::deciding::check_rack;
-use crate::serve::Driver;
 
 /// A setting.
 #[derive(Clone, Copy, Debug)]
@@ -396,7 +398,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         unit: "percent",
         default: "auto",
         what: "throttle a hot partition that shares its shard down to this part of its rate; auto only bounds its queue, 100 does neither",
-        check: |text| parse_auto(text, crate::cli::number::within(1..=100_u8)).map(drop),
+        check: |text| parse_auto(text, ringmain_commands::number::within(1..=100_u8)).map(drop),
     },
     Key {
         name: "storage.scrub_rate",
@@ -430,14 +432,6 @@ impl Key {
 /// The setting of that name.
 pub(in crate::cli) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
-}
-
-/// The one of `names` that somebody may have meant who wrote `name`.
-pub(in crate::cli) fn nearest(name: &str, names: impl Iterator<Item = String>) -> Option<String> {
-    /// Below this two names have hardly anything in common.
-    const ALIKE_MIN: f64 = 0.8;
-    let alike = names.map(|known| (strsim::jaro_winkler(name, &known), known));
-    alike.filter(|(alike, _)| *alike > ALIKE_MIN).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, known)| known)
 }
 
 /// `off` or microseconds.
@@ -546,12 +540,6 @@ pub(in crate::cli) fn parse_group_size(text: &str) -> Result<usize, String> {
         bytes if bytes % 4096 == 0 && (64 << 10..=1 << 20).contains(&bytes) => Ok(bytes as usize),
         _ => Err("expected 64KiB to 1MiB, a multiple of 4KiB".to_owned()),
     }
-}
-
-/// A whole number.
-pub(in crate::cli) fn parse_number<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
-    let number = text.parse::<u64>().ok().and_then(|number| T::try_from(number).ok());
-    number.ok_or_else(|| "expected a whole number that is not too large, as in 3".to_owned())
 }
 
 /// `true` or `false`.

@@ -1,5 +1,7 @@
 //! Defaults can be read, the manual has every setting, and values are read as people write them.
 
+use ringmain_commands::suggest::nearest;
+
 use super::*;
 
 #[test]

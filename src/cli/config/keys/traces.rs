@@ -1,7 +1,8 @@
 //! The settings of the section `traces`.
 
+use ringmain_server::serve::TraceSettings;
+
 use super::{Key, check_path};
-use crate::serve::TraceSettings;
 
 pub(in crate::cli) const URL: Key = Key {
     name: "traces.url",

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ringmain_commands::time::parse_duration;
+
 use super::Key;
-use crate::cli::time::parse_duration;
 
 pub(in crate::cli) const TIMEOUT_MAX: Key = Key {
     name: "transaction.timeout_max",
@@ -27,7 +28,10 @@ mod tests {
 
     #[test]
     fn the_default_is_that_of_the_coordinator_and_the_range_that_of_kafka() {
-        assert_eq!(parse_timeout_max(TIMEOUT_MAX.default), Ok(crate::transactions::TIMEOUT_MAX_DEFAULT));
+        assert_eq!(
+            parse_timeout_max(TIMEOUT_MAX.default),
+            Ok(ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT)
+        );
         assert_eq!(
             ["0ms", "1ms", "2147483647ms", "25d"].map(|text| parse_timeout_max(text).is_ok()),
             [false, true, true, false]

@@ -5,20 +5,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringmain_admin::consumers::{explain, look};
+use ringmain_admin::documents::{
+    AclsDocument, Ends, ExplanationDocument, GroupDocument, QuotasDocument, TopicDocument,
+    TransactionDocument, TransactionsDocument, UsersDocument,
+};
 use ringmain_client::{Client, ClientError, ErrorCode};
+use ringmain_commands::clock::{instant, now};
+use ringmain_commands::failure::Failure;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::messages::TopicMetadata;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::contents::Contents;
-use crate::cli::clock::{instant, now};
-use crate::cli::failure::Failure;
-use crate::consumers::{explain, look};
-use crate::documents::{
-    AclsDocument, Ends, ExplanationDocument, GroupDocument, QuotasDocument, TopicDocument,
-    TransactionDocument, TransactionsDocument, UsersDocument,
-};
 
 /// Topics or groups that are asked about at once.
 const QUESTIONS_MAX: usize = 32;

@@ -2,11 +2,10 @@
 
 use std::fmt::Write;
 
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::Table;
+use ringmain_wire::plural::size;
 use serde::Serialize;
-
-use crate::cli::failure::Failure;
-use crate::cli::output::Table;
-use crate::plural::size;
 
 /// What whoever passes a bundle on has to know.
 const PROMISE: &str = "\

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use ringmain_commands::failure::Failure;
+use ringmain_commands::time::format_time;
 use ringmain_tuning::live;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::plural::counted;
 use serde_json::{Value, json};
 
 use super::contents::Contents;
 use crate::cli::config::{self, Values};
-use crate::cli::failure::Failure;
-use crate::cli::time::format_time;
-use crate::plural::counted;
 
 const SETTINGS: &str = "host/settings.json";
 const CAPTURE: &str = "host/capture.json";

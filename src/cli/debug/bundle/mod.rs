@@ -14,19 +14,19 @@ use std::time::Duration;
 
 use clap::Args;
 use ringmain_client::{ClientError, Security};
+use ringmain_commands::clock::now;
+use ringmain_commands::common::{BrokerArguments, Format};
+use ringmain_commands::failure::Failure;
+use ringmain_commands::output::{write_document, write_text};
+use ringmain_commands::session::check_descriptors;
+use ringmain_commands::time::format_time;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::plural::size;
 use serde::Serialize;
 use tokio::runtime::Builder;
 
 use self::contents::{Contents, Entry, Missing};
-use crate::cli::arguments::{BrokerArguments, Format};
-use crate::cli::clock::now;
 use crate::cli::config::keys::parse_path;
-use crate::cli::failure::Failure;
-use crate::cli::output::{write_document, write_text};
-use crate::cli::session::check_descriptors;
-use crate::cli::time::format_time;
-use crate::plural::size;
 
 /// How long each step waits unless told otherwise: bundles are made when something does not answer.
 const PATIENCE_DEFAULT: Duration = Duration::from_secs(5);

@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringmain_admin::consumers::open_transactions;
+use ringmain_admin::documents::{HealthDocument, InfoDocument, LayoutDocument};
 use ringmain_client::{Client, ClientError, Endpoint, Security};
+use ringmain_commands::failure::Failure;
+use ringmain_commands::session::{connect_to, if_known};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE};
 use ringmain_wire::native::hot::{HotRequest, HotResponse};
@@ -11,10 +15,6 @@ use ringmain_wire::native::messages::StatsResponse;
 use tokio::task::JoinSet;
 
 use super::contents::Contents;
-use crate::cli::failure::Failure;
-use crate::cli::session::{connect_to, if_known};
-use crate::consumers::open_transactions;
-use crate::documents::{HealthDocument, InfoDocument, LayoutDocument};
 
 /// A node that has let us in.
 struct Visit {
@@ -200,7 +200,7 @@ mod tests {
         let shards = vec![ShardHeat { partitions: vec![busy], ..Default::default() }];
         let told = HotResponse { shards, unheard: Vec::new() };
         let named = |told| {
-            let words = crate::documents::HotDocument::new(told).in_short().concat();
+            let words = ringmain_admin::documents::HotDocument::new(told).in_short().concat();
             (words.contains("orders"), words.contains("ann"))
         };
         assert_eq!([named(told.clone()), named(without_keys(told))], [(true, true), (true, false)]);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringmain_access::vouching::KEYS_TOPIC as TOPIC;
 use ringmain_client::{
     Client, ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, ErrorCode, Fetched, Offset,
     PartitionIndex, ProduceRecord, Producer, ProducerEpoch, ProducerId, ProducerIdentity, Record, Start,
@@ -14,13 +15,12 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
 use super::ledger::{Begun, KEPT_FOR, Key, LINE_GONE};
-use crate::access::vouching::KEYS_TOPIC as TOPIC;
-use crate::gateway::broker::ANSWER_WITHIN;
-use crate::gateway::clock::now_ms;
-use crate::gateway::messages::place::Reading;
-use crate::gateway::messages::producers;
-use crate::gateway::messages::scan::{Scan, check_topic};
-use crate::gateway::problem::Problem;
+use crate::broker::ANSWER_WITHIN;
+use crate::clock::now_ms;
+use crate::messages::place::Reading;
+use crate::messages::producers;
+use crate::messages::scan::{Scan, check_topic};
+use crate::problem::Problem;
 
 /// All of it has one order.
 const PARTITION: PartitionIndex = PartitionIndex(0);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringmain_client::{Offset, ProducerIdentity, TopicId};
 
 /// For how long a key is known.
-pub(in crate::gateway) const KEPT_FOR: Duration = Duration::from_hours(1);
+pub(crate) const KEPT_FOR: Duration = Duration::from_hours(1);
 /// Memory for keys, over all topics.
 const BYTES_MAX: usize = 192 * 1024 * 1024;
 /// A key takes that much beside its name: two places in trees whose nodes may be half empty, and what the allocator adds.

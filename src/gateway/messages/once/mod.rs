@@ -19,8 +19,8 @@ use self::journal::{Journal, Place};
 use self::ledger::{Begun, Claim, Key, Ledger};
 use super::form::NewRecord;
 use super::producers::{self, Outcomes};
-use crate::gateway::clock::now_ms;
-use crate::gateway::problem::Problem;
+use crate::clock::now_ms;
+use crate::problem::Problem;
 
 /// Longest key.
 const KEY_BYTES_MAX: usize = 255;
@@ -29,7 +29,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Keys of requests, and what became of them.
 #[derive(Debug, Default)]
-pub(in crate::gateway) struct Once {
+pub(crate) struct Once {
     /// Read when the first key comes; none, too, after its topic was deleted.
     journal: tokio::sync::Mutex<Option<Arc<Journal>>>,
     ledger: Mutex<Ledger>,
@@ -320,7 +320,7 @@ mod tests {
     use ringmain_client::{PartitionIndex, ProduceRecord, ProducerEpoch, ProducerId, Start};
 
     use super::*;
-    use crate::gateway::testing::{Stand, TOPIC};
+    use crate::testing::{Stand, TOPIC};
 
     #[test]
     fn records_go_where_they_went_before() {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ringmain::boot::{BootOptions, Claim, Entropy, StartHistory, boot};
 use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
+use ringmain_server::boot::{BootOptions, Claim, Entropy, boot, record_start};
 use ringmain_shard::compaction::{Compacted, CompactionNews, Obstacle};
 use ringmain_shard::effect::{Effect, Effects, FileId, StopReason};
 use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
@@ -270,7 +270,7 @@ impl World {
         let seed = self.random.number();
         let found = &mut self.nodes[node];
         let mut directory = SimDirectory::new(&mut found.disk, &mut self.random, None, errors);
-        let history = StartHistory::record(&mut directory, &booted, seed);
+        let history = record_start(&mut directory, &booted, seed);
         found.salt = salt;
         let free = 40_000 + (found.start % 100) as u16 * 8;
         found.peer_ports =

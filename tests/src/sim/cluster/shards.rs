@@ -1,8 +1,9 @@
 //! The shards of a node that has read its disk, put together as `serve` does.
 
-use ringmain::boot::{Booted, StartHistory};
+use ringmain::boot::Booted;
 use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
 use ringmain::peer::{Introduction, Links, PeerAddress};
+use ringmain_node::host::StartHistory;
 use ringmain_shard::store::StoreConfig;
 use ringmain_shard::tls::TlsHost;
 use ringmain_wal::commit::GroupCommitConfig;

@@ -3,7 +3,7 @@
 //!
 //! Before the claim nothing tells it from a new single node, so clients are kept away from it.
 
-use ringmain::boot::{Booted, Claim};
+use ringmain_server::boot::{Booted, Claim};
 
 use crate::sim::MILLISECOND;
 use crate::sim::checker::Violation;

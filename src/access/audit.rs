@@ -1,0 +1,29 @@
+//! Descriptions of changes for the audit log.
+
+/// What a request is about to change.
+#[derive(Debug)]
+pub struct Description {
+    /// The kind of change, and what it applies to.
+    pub subject: String,
+    /// The parts that can succeed or fail separately.
+    pub items: Vec<String>,
+    /// Whether its log lines are throttled.
+    pub is_frequent: bool,
+}
+
+impl Description {
+    /// A single change.
+    pub fn new(subject: String) -> Self {
+        Self::list(subject, [String::new()])
+    }
+
+    /// One change for each item. Without items nothing is logged.
+    pub fn list(subject: String, items: impl IntoIterator<Item = String>) -> Self {
+        Self { subject, items: items.into_iter().collect(), is_frequent: false }
+    }
+
+    /// Marks a request that some producers or consumers send all the time, so that its lines are throttled.
+    pub fn frequent(self) -> Self {
+        Self { is_frequent: true, ..self }
+    }
+}

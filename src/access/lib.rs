@@ -1,0 +1,22 @@
+//! Who may come in, and what they may do there. No IO.
+
+pub mod certificates;
+pub mod login;
+pub mod permissions;
+pub mod plain;
+pub mod quotas;
+pub mod scram;
+pub mod users;
+
+pub mod audit;
+pub mod failure_log;
+pub mod internal_topics;
+pub mod seats;
+pub mod session;
+pub mod throttle;
+pub mod vouching;
+pub mod wrong_port;
+
+mod distinguished_name;
+mod java_pattern;
+mod name_rule;

@@ -1,0 +1,189 @@
+//! Clients that come to the port of another protocol: known by the bytes that they begin with, and told of in the log.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_wire::native::frame::FIRST_BYTES;
+
+/// So many bytes tell the protocols apart.
+pub const KNOWN_BY_BYTES: usize = 8;
+/// Between two lines that say the same.
+const REPEAT_EVERY: Duration = Duration::from_secs(60);
+/// How requests of HTTP begin; the last are those of its second version.
+const METHODS: [[u8; 4]; 10] =
+    [*b"GET ", *b"HEAD", *b"POST", *b"PUT ", *b"DELE", *b"OPTI", *b"PATC", *b"CONN", *b"TRAC", *b"PRI "];
+
+/// What a client speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Speech {
+    Native,
+    Kafka,
+    Http,
+    Tls,
+}
+
+impl Speech {
+    /// What somebody speaks who begins with these bytes, if it is one of these.
+    pub fn of(first: &[u8]) -> Option<Self> {
+        match first {
+            // The length of a request below 16 MiB, then the numbers of its API and version, both small.
+            [0, _, _, _, 0, _, 0, _, ..] => Some(Self::Kafka),
+            // The record of a handshake.
+            [0x16, 0x03, ..] => Some(Self::Tls),
+            _ if first.starts_with(&FIRST_BYTES) => Some(Self::Native),
+            _ => first.first_chunk::<4>().filter(|head| METHODS.contains(head)).map(|_| Self::Http),
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Native => "native",
+            Self::Kafka => "Kafka",
+            Self::Http => "HTTP",
+            Self::Tls => "TLS",
+        }
+    }
+}
+
+/// Where a node serves clients; 0 where it does not.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClientPorts {
+    pub native: u16,
+    pub kafka: u16,
+    pub kafka_tls: u16,
+    pub http: u16,
+    /// Native clients have to encrypt.
+    pub needs_tls: bool,
+}
+
+/// Tells of clients at the wrong port, and of the right one.
+#[derive(Debug, Default)]
+pub struct WrongPorts {
+    right: ClientPorts,
+    /// When it was told last, by who is served at the port and who came.
+    pub told: BTreeMap<(Speech, Speech), Duration>,
+}
+
+impl WrongPorts {
+    pub const fn new(right: ClientPorts) -> Self {
+        Self { right, told: BTreeMap::new() }
+    }
+
+    /// Whether native clients have to encrypt.
+    pub const fn needs_tls(&self) -> bool {
+        self.right.needs_tls
+    }
+
+    /// Somebody who speaks `spoken` has come to a port where `served` is. `now` is the time since any fixed moment.
+    pub fn tell(&mut self, now: Duration, served: Speech, spoken: Speech) {
+        if let Some(words) = self.handle(now, served, spoken) {
+            tracing::warn!("{words}");
+        }
+    }
+
+    /// What is to be logged of that, if anything.
+    fn handle(&mut self, now: Duration, served: Speech, spoken: Speech) -> Option<String> {
+        let told = self.told.get(&(served, spoken));
+        if served == spoken || told.is_some_and(|&told| now.saturating_sub(told) < REPEAT_EVERY) {
+            return None;
+        }
+        self.told.insert((served, spoken), now);
+        let article = if spoken == Speech::Http { "an" } else { "a" };
+        Some(format!(
+            "{article} {} client has connected to a port for {} clients, and was turned away: {}",
+            spoken.name(),
+            served.name(),
+            self.remedy(served, spoken)
+        ))
+    }
+
+    fn remedy(&self, served: Speech, spoken: Speech) -> String {
+        let (port, flag) = match spoken {
+            Speech::Kafka if served == Speech::Tls => {
+                let plain = self.right.kafka;
+                let or = if plain == 0 {
+                    String::new()
+                } else {
+                    format!(", or connect to port {plain} (--kafka)")
+                };
+                return format!("let it encrypt (security.protocol=SSL){or}");
+            }
+            Speech::Native => (self.right.native, "--native"),
+            Speech::Kafka => (self.right.kafka, "--kafka"),
+            Speech::Http => (self.right.http, "--http"),
+            Speech::Tls if self.right.kafka_tls == 0 => {
+                return "this broker has no TLS, switch it off in the client".to_owned();
+            }
+            Speech::Tls => {
+                return format!(
+                    "the port for Kafka clients with TLS is {} (--kafka-tls)",
+                    self.right.kafka_tls
+                );
+            }
+        };
+        match port {
+            0 => format!("this node serves none, because {flag} is off"),
+            port => format!("the port for {} clients is {port} ({flag})", spoken.name()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::native::frame::{self, Api};
+    use ringmain_wire::native::messages::HelloRequest;
+
+    use super::*;
+
+    #[test]
+    fn protocols_are_known_by_their_first_bytes() {
+        let hello = frame::encode(Api::Hello.number(), false, 0, 0, &HelloRequest::default(), 0);
+        let known: [(&[u8], Option<Speech>); 8] = [
+            (&hello[..], Some(Speech::Native)),
+            (b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs", Some(Speech::Kafka)),
+            (b"GET / HTTP/1.1\r\n\r\n", Some(Speech::Http)),
+            (b"DELETE /v1/topics/a HTTP/1.1\r\n", Some(Speech::Http)),
+            (b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03", Some(Speech::Tls)),
+            (b"\0\0\0\x11\x12\0\x02\0", None),
+            (b"EHLO example.com\r\n", None),
+            (b"", None),
+        ];
+        for (first, speech) in known {
+            assert_eq!(Speech::of(first), speech, "{}", first.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn who_comes_to_the_wrong_port_is_told_the_right_one_once_a_minute() {
+        let mut ports = WrongPorts::new(ClientPorts { native: 7092, kafka: 9093, ..ClientPorts::default() });
+        let start = Duration::from_secs(5);
+        let kafka = ports.handle(start, Speech::Native, Speech::Kafka).unwrap();
+        assert!(kafka.starts_with("a Kafka client has connected to a port for native clients, "), "{kafka}");
+        assert!(kafka.ends_with(": the port for Kafka clients is 9093 (--kafka)"), "{kafka}");
+        assert_eq!(ports.handle(start + REPEAT_EVERY / 2, Speech::Native, Speech::Kafka), None);
+        let http = ports.handle(start + REPEAT_EVERY / 2, Speech::Native, Speech::Http).unwrap();
+        assert!(http.ends_with(": this node serves none, because --http is off"), "{http}");
+        let native = ports.handle(start, Speech::Kafka, Speech::Native).unwrap();
+        assert!(native.ends_with(" is 7092 (--native)"), "{native}");
+        assert!(ports.handle(start + REPEAT_EVERY, Speech::Native, Speech::Kafka).is_some());
+        let tls = ports.handle(start, Speech::Kafka, Speech::Tls).unwrap();
+        assert!(tls.ends_with(": this broker has no TLS, switch it off in the client"), "{tls}");
+        assert_eq!(ports.handle(start, Speech::Kafka, Speech::Kafka), None);
+    }
+
+    #[test]
+    fn kafka_clients_are_told_of_the_port_that_fits_their_encryption() {
+        let right = ClientPorts { kafka: 9092, kafka_tls: 9093, ..ClientPorts::default() };
+        let mut ports = WrongPorts::new(right);
+        let encrypts = ports.handle(Duration::ZERO, Speech::Kafka, Speech::Tls).unwrap();
+        assert!(
+            encrypts.ends_with(": the port for Kafka clients with TLS is 9093 (--kafka-tls)"),
+            "{encrypts}"
+        );
+        let plain = ports.handle(Duration::ZERO, Speech::Tls, Speech::Kafka).unwrap();
+        assert!(
+            plain.ends_with(": let it encrypt (security.protocol=SSL), or connect to port 9092 (--kafka)"),
+            "{plain}"
+        );
+    }
+}

@@ -1,0 +1,444 @@
+//! Why a group lags, is stuck or rebalances, in words, and what to do about it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_client::{GroupMemberDescription, TimestampMs};
+use ringmain_wire::plural::{agreeing, counted};
+
+use super::{GroupStatus, Share};
+
+/// A partition whose group has committed nothing for so long, though records wait, stands still.
+const STILL_AFTER_MS: i64 = 60_000;
+/// Records that wait for longer than that are more than what is on its way.
+const LATE_AFTER_MS: i64 = 10_000;
+/// So many rebalances within this time are too many.
+const RESTLESS_MS: i64 = 10 * 60_000;
+const RESTLESS_REBALANCES: usize = 4;
+/// A consumer sends heartbeats every few seconds.
+const SILENT_AFTER_MS: u64 = 20_000;
+/// Partitions that have to share a lag before one of them can have most of it.
+const CROWD_MIN: usize = 4;
+/// A partition with so many times the records of an average one has keys with more records than others.
+const HOT_TIMES: i64 = 2;
+
+/// Something that is worth knowing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// A stable name in snake_case.
+    pub(crate) code: &'static str,
+    /// Whether somebody should do something.
+    pub(crate) is_trouble: bool,
+    /// What is so.
+    pub what: String,
+    /// What to do.
+    pub advice: String,
+}
+
+/// Everything that there is to say of a group, what matters most first; never nothing.
+pub fn explain(standing: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
+    let look = Look { standing, now };
+    let uncommitted = look.uncommitted().into_iter().collect();
+    let mut findings: Vec<Finding> =
+        [look.members(), look.rebalances(), look.silent(), look.partitions(), uncommitted].concat();
+    if !findings.iter().any(|finding| finding.is_trouble) {
+        findings.push(look.well());
+    }
+    findings.sort_by_key(|finding| !finding.is_trouble);
+    findings
+}
+
+/// A length of time, as people say it.
+pub fn age(ms: i64) -> String {
+    const SECOND: i64 = 1_000;
+    const MINUTE: i64 = 60 * SECOND;
+    const HOUR: i64 = 60 * MINUTE;
+    const DAY: i64 = 24 * HOUR;
+    match ms.max(0) {
+        ms @ ..10_000 => format!("{ms} ms"),
+        ms if ms < 2 * MINUTE => format!("{} s", ms / SECOND),
+        ms if ms < 2 * HOUR => format!("{} min", ms / MINUTE),
+        ms if ms < 2 * DAY => format!("{} h", ms / HOUR),
+        ms => format!("{} days", ms / DAY),
+    }
+}
+
+struct Look<'a> {
+    standing: &'a GroupStatus,
+    now: TimestampMs,
+}
+
+fn trouble(code: &'static str, what: String, advice: impl Into<String>) -> Finding {
+    Finding { code, is_trouble: true, what, advice: advice.into() }
+}
+
+impl Look<'_> {
+    fn since(&self, time: TimestampMs) -> i64 {
+        self.now.get().saturating_sub(time.get())
+    }
+
+    fn lag(&self) -> i64 {
+        self.standing.shares.iter().filter_map(Share::lag).sum()
+    }
+
+    /// Nobody is there, or somebody is waited for.
+    fn members(&self) -> Vec<Finding> {
+        let GroupStatus { name, group, .. } = self.standing;
+        let since = age(self.since(group.since));
+        match group.state.as_str() {
+            "Empty" if self.lag() > 0 => {
+                let what =
+                    format!("it has had no consumer for {since}, and has {} to read", records(self.lag()));
+                let advice = format!(
+                    "start its consumers; if nobody needs the group any more: ringmain group delete {name}"
+                );
+                vec![trouble("no_members", what, advice)]
+            }
+            "PreparingRebalance" => self.awaited(&since),
+            "CompletingRebalance" => {
+                let leader =
+                    group.members.iter().find(|member| Some(&member.member) == group.leader.as_ref());
+                let leader = leader.map_or_else(|| "its leader".to_owned(), called);
+                let what = format!("it has waited for {since} for {leader} to share the partitions out");
+                vec![trouble(
+                    "awaits_assignment",
+                    what,
+                    "if that takes longer than a few seconds, restart that consumer",
+                )]
+            }
+            "Reconciling" => self.holders(&since),
+            _ => self.idlers(),
+        }
+    }
+
+    /// Where the broker assigns: who has not given back what others are to have.
+    fn holders(&self, since: &str) -> Vec<Finding> {
+        let group = &self.standing.group;
+        let holders = group.members.iter().filter(|member| member.step == "to_release");
+        let mut findings: Vec<Finding> = holders
+            .map(|member| {
+                let what = format!(
+                    "partitions have been moving for {since}, and {} has not given back what others are to read",
+                    called(member)
+                );
+                let advice = "it does so when it asks for records again; if it works on them for too long at once, let it read less \
+                              (max.poll.records), and if it hangs, restart it";
+                trouble("awaits_release", what, advice)
+            })
+            .collect();
+        if findings.is_empty() {
+            findings.push(Finding {
+                code: "moves",
+                is_trouble: false,
+                what: format!("partitions have been moving between its consumers for {since}"),
+                advice: "wait a few seconds: each consumer hears of it with its next heartbeat".to_owned(),
+            });
+        }
+        findings
+    }
+
+    fn awaited(&self, since: &str) -> Vec<Finding> {
+        let group = &self.standing.group;
+        let missing = group.members.iter().filter(|member| member.step == "to_join");
+        let mut findings: Vec<Finding> = missing
+            .map(|member| {
+                let left = i64::from(member.rebalance_timeout_ms) - self.since(group.since);
+                let what = format!(
+                    "it has been rebalancing for {since} and waits for {}, which works on records or hangs; without it the \
+                     group goes on in {}",
+                    called(member),
+                    age(left)
+                );
+                let advice = "if that consumer needs so long for what it reads at once, let it read less (max.poll.records); if \
+                              it hangs, restart it";
+                trouble("awaits_member", what, advice)
+            })
+            .collect();
+        if group.newcomers > 0 {
+            let what = format!(
+                "it waits for {} that asked to join and {} not done so",
+                counted(group.newcomers, "consumer"),
+                agreeing(group.newcomers, "has", "have")
+            );
+            findings.push(trouble(
+                "awaits_newcomers",
+                what,
+                "they join within moments, or are dropped after their session timeout",
+            ));
+        }
+        if findings.is_empty() {
+            findings.push(Finding {
+                code: "gathers",
+                is_trouble: false,
+                what: format!("it has been forming for {since}"),
+                advice: "wait a few seconds: a new group gives further consumers time to join".to_owned(),
+            });
+        }
+        findings
+    }
+
+    /// Consumers that have nothing to read.
+    fn idlers(&self) -> Vec<Finding> {
+        let GroupStatus { group, shares, .. } = self.standing;
+        let busy: BTreeSet<&String> = shares.iter().filter_map(|share| share.member.as_ref()).collect();
+        let idle = group.members.len().saturating_sub(busy.len());
+        if idle == 0 || group.protocol_type.as_deref() != Some("consumer") {
+            return Vec::new();
+        }
+        let partitions = shares.iter().filter(|share| share.member.is_some()).count();
+        let what = format!(
+            "{idle} of {} {} nothing to read: there {} {}",
+            counted(group.members.len(), "consumer"),
+            agreeing(idle, "has", "have"),
+            agreeing(partitions, "is", "are"),
+            counted(partitions, "partition")
+        );
+        let topic = shares.first().map_or("TOPIC", |share| &share.topic);
+        let advice = format!(
+            "stop {}, or: ringmain topic add-partitions {topic} --partitions {}",
+            agreeing(idle, "it", "them"),
+            group.members.len()
+        );
+        vec![Finding { code: "idle_members", is_trouble: false, what, advice }]
+    }
+
+    /// Consumers with an id of their own whose partitions are kept for them while they are gone.
+    fn silent(&self) -> Vec<Finding> {
+        let members = self.standing.group.members.iter();
+        let silent =
+            members.filter(|member| member.instance.is_some() && member.silent_ms >= SILENT_AFTER_MS);
+        let finding = |member: &GroupMemberDescription| {
+            let left = u64::from(member.session_timeout_ms).saturating_sub(member.silent_ms);
+            let what = format!(
+                "{} has said nothing for {}; its partitions are kept for it for another {}",
+                called(member),
+                age(member.silent_ms.cast_signed()),
+                age(left.cast_signed())
+            );
+            trouble("silent_member", what, "start it again, with the same group.instance.id")
+        };
+        silent.map(finding).collect()
+    }
+
+    /// Partitions that somebody reads, or will, and of which the group has never said how far it is.
+    fn uncommitted(&self) -> Option<Finding> {
+        let shares = self.standing.shares.iter();
+        let unsaid: Vec<i64> = shares
+            .filter(|share| share.committed.is_none())
+            .map(Share::stored)
+            .filter(|&stored| stored > 0)
+            .collect();
+        let what = format!(
+            "it has committed nothing in {}, where there {} {}",
+            counted(unsaid.len(), "partition"),
+            agreeing(unsaid.iter().sum::<i64>(), "is", "are"),
+            records(unsaid.iter().sum())
+        );
+        let advice = "these are not in its lag: whether it has read them, or passes them over, only its consumers know \
+                      (auto.offset.reset)";
+        let finding = Finding { code: "uncommitted", is_trouble: false, what, advice: advice.to_owned() };
+        (!unsaid.is_empty()).then_some(finding)
+    }
+
+    /// It does not come to rest; one whose consumers have read everything and gone does.
+    fn rebalances(&self) -> Vec<Finding> {
+        if self.standing.group.state == "Empty" && self.lag() == 0 {
+            return Vec::new();
+        }
+        let recent = self.standing.group.rebalances.iter().filter(|it| self.since(it.at) < RESTLESS_MS);
+        let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
+        recent.for_each(|rebalance| *causes.entry(&rebalance.cause).or_default() += 1);
+        let count: usize = causes.values().sum();
+        if count < RESTLESS_REBALANCES {
+            return Vec::new();
+        }
+        let Some((cause, times)) = causes.into_iter().max_by_key(|&(_, times)| times) else {
+            return Vec::new();
+        };
+        let last = self.standing.group.rebalances.iter().rev().find(|rebalance| rebalance.cause == cause);
+        let member = last.map_or("", |last| &last.member);
+        let reason =
+            last.and_then(|last| last.reason.as_ref()).map_or(String::new(), |reason| format!(" ({reason})"));
+        let what = format!(
+            "it has rebalanced {count} times within {}; {} a consumer {cause}, last {member}{reason}",
+            age(RESTLESS_MS),
+            counted(times, "time")
+        );
+        let advice = if cause.contains("heartbeat") {
+            "look for what holds those consumers up: processor time, long pauses, the network; a longer session.timeout.ms \
+             forgives more"
+        } else if cause.contains("joined") || cause.contains("left") {
+            "if they are restarted that often, find out why; with a group.instance.id of its own, a consumer that is back \
+             soon causes no rebalance"
+        } else {
+            "look into the log of that consumer"
+        };
+        vec![trouble("restless", what, advice)]
+    }
+
+    fn partitions(&self) -> Vec<Finding> {
+        let shares = &self.standing.shares;
+        let mut findings: Vec<Finding> = shares.iter().filter_map(|share| self.partition(share)).collect();
+        let has_members = !self.standing.group.members.is_empty();
+        if findings.is_empty() && has_members {
+            findings.extend(self.late());
+        }
+        findings
+    }
+
+    /// What is wrong with one partition.
+    fn partition(&self, share: &Share) -> Option<Finding> {
+        let Share { topic, partition, .. } = share;
+        let name = &self.standing.name;
+        let Some(ends) = share.ends else {
+            let what = format!(
+                "the offsets of {topic}/{partition} are unknown: it has no leader, or the topic was deleted"
+            );
+            return Some(trouble("partition_unavailable", what, "see: ringmain cluster health"));
+        };
+        let (committed, at) = share.committed?;
+        if committed < ends.start {
+            let gone = ends.start.get() - committed.get();
+            let what = format!(
+                "{} of {topic}/{partition} {} deleted before the group read {}",
+                records(gone),
+                agreeing(gone, "was", "were"),
+                agreeing(gone, "it", "them")
+            );
+            let advice = format!("keep them for longer: ringmain topic alter {topic} --set retention.ms=…");
+            return Some(trouble("records_lost", what, advice));
+        }
+        if committed > ends.stored_end {
+            let what = format!(
+                "it has committed offset {committed} of {topic}/{partition}, which ends at {}: if records were lost with their disks, \
+                 it passes over new ones",
+                ends.stored_end
+            );
+            let advice = format!(
+                "stop its consumers, and set it back to where the loss began: ringmain group seek {name} --topic {topic} -p {partition} \
+                 --to OFFSET"
+            );
+            return Some(trouble("beyond_end", what, advice));
+        }
+        let lag = share.lag().filter(|&lag| lag > 0)?;
+        if committed == ends.end && self.since(at) >= STILL_AFTER_MS {
+            let what = format!(
+                "an open transaction holds {topic}/{partition} back at offset {committed}, with {} behind",
+                records(lag)
+            );
+            return Some(trouble(
+                "held_by_transaction",
+                what,
+                "if that lasts, see whose it is: ringmain txn list --open",
+            ));
+        }
+        let group = &self.standing.group;
+        if group.state != "Stable" {
+            return None;
+        }
+        let Some(member) = group.members.iter().find(|member| Some(&member.member) == share.member.as_ref())
+        else {
+            let what =
+                format!("nobody reads {topic}/{partition}, where the group has {} to read", records(lag));
+            let advice = format!(
+                "its consumers have left that topic: let one subscribe to {topic}, or forget the group's offsets there"
+            );
+            return Some(trouble("partition_without_member", what, advice));
+        };
+        let waits = share.waits_since.map_or(0, |since| self.since(since));
+        let is_gone = member.instance.is_some() && member.silent_ms >= SILENT_AFTER_MS;
+        if self.since(at) < STILL_AFTER_MS || waits < STILL_AFTER_MS || is_gone {
+            return None;
+        }
+        let what = format!(
+            "{topic}/{partition} has stood still at offset {committed} for {}, with {} to read: {} has it",
+            age(self.since(at)),
+            records(lag),
+            called(member)
+        );
+        let next = committed.plus(1);
+        let advice = format!(
+            "look into the log of that consumer: it may fail at that record, which is shown by: ringmain topic consume {topic} \
+             -p {partition} --from {committed} -n 1; to pass over it, stop the consumers, then: ringmain group seek {name} \
+             --topic {topic} -p {partition} --to {next}"
+        );
+        Some(trouble("stands_still", what, advice))
+    }
+
+    /// All goes on, and not fast enough.
+    fn late(&self) -> Option<Finding> {
+        let GroupStatus { group, shares, .. } = self.standing;
+        let late = |share: &&Share| share.waits_since.is_some_and(|since| self.since(since) > LATE_AFTER_MS);
+        let late: Vec<&Share> = shares.iter().filter(late).collect();
+        let oldest = late.iter().filter_map(|share| share.waits_since).min()?;
+        let lag: i64 = late.iter().filter_map(|share| share.lag()).sum();
+        let what = format!(
+            "it reads, but lags by {}, the first of which has waited for {}",
+            records(lag),
+            age(self.since(oldest))
+        );
+        let most = shares.iter().max_by_key(|share| share.lag())?;
+        if shares.len() >= CROWD_MIN && most.lag()? > lag / 2 {
+            let Share { topic, partition, .. } = most;
+            let what = format!("{what}; most of them are in {topic}/{partition}");
+            let of_topic = shares.iter().filter(|share| share.topic == *topic);
+            let (stored, partitions) =
+                of_topic.fold((0, 0), |(sum, count), share| (sum + share.stored(), count + 1));
+            let is_ordinary = most.stored() * partitions < HOT_TIMES * stored;
+            let member = group.members.iter().find(|member| Some(&member.member) == most.member.as_ref());
+            if let Some(member) = member.filter(|_| is_ordinary) {
+                let advice = format!(
+                    "that partition gets no more records than others: find out what holds up {}, which reads it",
+                    called(member)
+                );
+                return Some(trouble("slow_member", what, advice));
+            }
+            let advice = "a few keys have most of the records: spread them over more keys, or make that consumer faster";
+            return Some(trouble("hot_partition", what, advice));
+        }
+        let (members, partitions) = (group.members.len(), shares.len());
+        let advice = if members < partitions {
+            let do_read = agreeing(members, "does", "do");
+            format!("start more consumers: {partitions} can read at the same time, {members} {do_read}")
+        } else {
+            let topic = &most.topic;
+            format!(
+                "make the consumers faster, or add partitions and consumers: ringmain topic add-partitions {topic} --partitions {}",
+                2 * partitions
+            )
+        };
+        Some(trouble("too_slow", what, advice))
+    }
+
+    fn well(&self) -> Finding {
+        let group = &self.standing.group;
+        let what = match (group.members.len(), self.lag()) {
+            (0, _) => "it has read everything, and has no consumer now".to_owned(),
+            (members, 0) => {
+                let all =
+                    if self.uncommitted().is_some() { "everything that is in its lag" } else { "everything" };
+                format!("it has read {all}; consumers: {members}")
+            }
+            (members, lag) => {
+                format!("it keeps up, with {} still to read; consumers: {members}", records(lag))
+            }
+        };
+        Finding { code: "well", is_trouble: false, what, advice: "nothing to do".to_owned() }
+    }
+}
+
+fn records(count: i64) -> String {
+    counted(count, "record")
+}
+
+/// A member as people find it again.
+fn called(member: &GroupMemberDescription) -> String {
+    let host = match member.host.trim_start_matches('/') {
+        "" => String::new(),
+        host => format!(" at {host}"),
+    };
+    format!("{}{host}", member.member)
+}
+
+#[cfg(test)]
+#[path = "explain_tests.rs"]
+mod tests;

@@ -1,0 +1,135 @@
+//! How consumer groups are doing, and where they go on: seen through the native client, for the command line, HTTP and metrics
+//! alike.
+//!
+//! Must never import: anything of this crate that serves, boots or hosts.
+
+mod explain;
+mod held;
+mod seek;
+mod waiting;
+
+use std::collections::BTreeMap;
+
+use ringmain_client::{
+    Client, ClientError, DescribeGroupResponse, GroupOffset, Offset, PartitionEnds, PartitionIndex,
+    TimestampMs, assigned_partitions,
+};
+use ringmain_wire::ids::PartitionId;
+
+pub use self::explain::{Finding, age, explain};
+pub use self::held::open_transactions;
+pub use self::seek::{Move, Place, carry_out, plan};
+pub use self::waiting::{Unread, first_unread};
+
+/// What is said of a partition that does not tell where it begins and ends.
+pub fn unknown_ends(topic: &str, partition: PartitionIndex) -> String {
+    format!(
+        "the offsets of {topic}/{partition} are unknown: it has no leader, or the topic was deleted; see `ringmain cluster health`"
+    )
+}
+
+/// A group, and how far it is.
+#[derive(Clone, Debug, Default)]
+pub struct GroupStatus {
+    pub name: String,
+    pub group: DescribeGroupResponse,
+    /// Those that it has read, and those that its members have; by topic and index.
+    pub shares: Vec<Share>,
+}
+
+/// A partition that a group reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Share {
+    pub topic: String,
+    pub partition: PartitionIndex,
+    /// The next record that the group reads, and since when that is so; none where it has not said.
+    pub committed: Option<(Offset, TimestampMs)>,
+    /// Unknown where nobody leads the partition, or it is gone.
+    pub ends: Option<PartitionEnds>,
+    /// Who reads it.
+    pub member: Option<String>,
+    /// When the first record was written that the group has not read.
+    pub waits_since: Option<TimestampMs>,
+}
+
+impl Share {
+    /// Records that the group has not read and still can.
+    pub fn lag(&self) -> Option<i64> {
+        let (committed, _) = self.committed?;
+        let ends = self.ends?;
+        Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
+    }
+
+    /// Records that are stored.
+    fn stored(&self) -> i64 {
+        self.ends.map_or(0, |ends| ends.stored_end.get() - ends.start.get())
+    }
+}
+
+/// Looks at a group, its offsets, and the ends of its partitions.
+///
+/// # Errors
+/// When there is no such group, or no answer in time.
+pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientError> {
+    let (group, offsets) = tokio::try_join!(client.describe_group(name), client.committed_offsets(name))?;
+    let mut shares = shares(client, offsets, &group).await?;
+    let places = shares.iter().filter_map(Unread::of).collect();
+    let waiting = first_unread(client, places).await;
+    for share in &mut shares {
+        share.waits_since = waiting.get(&(share.topic.clone(), share.partition)).copied();
+    }
+    Ok(GroupStatus { name: name.to_owned(), group, shares })
+}
+
+async fn shares(
+    client: &Client,
+    offsets: Vec<GroupOffset>,
+    group: &DescribeGroupResponse,
+) -> Result<Vec<Share>, ClientError> {
+    let mut shares: BTreeMap<(String, PartitionIndex), Share> = BTreeMap::new();
+    for offset in offsets {
+        let GroupOffset { topic, partition, offset, committed_at, .. } = offset;
+        let committed = Some((offset, committed_at));
+        let share = Share { topic: topic.clone(), partition, committed, ..Share::default() };
+        shares.insert((topic, partition), share);
+    }
+    for member in &group.members {
+        for (topic, partition) in assigned_partitions(member).unwrap_or_default() {
+            let share = shares.entry((topic.clone(), partition));
+            let share = share.or_insert_with(|| Share { topic, partition, ..Share::default() });
+            share.member = Some(member.member.clone());
+        }
+    }
+    let mut topics: Vec<String> = shares.keys().map(|(topic, _)| topic.clone()).collect();
+    topics.dedup();
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let topics = client.metadata(Some(topics)).await?;
+    let ends = client.ends(&topics).await?;
+    let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
+    let mut shares: Vec<Share> = shares.into_values().collect();
+    for share in &mut shares {
+        let id = ids.get(share.topic.as_str()).map(|&id| PartitionId::new(id, share.partition));
+        share.ends = id.and_then(|id| ends.get(&id).copied());
+    }
+    Ok(shares)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_deleted_already_is_no_lag() {
+        let lag = |committed, start, end| {
+            let committed = Some((Offset(committed), TimestampMs(0)));
+            let ends = Some(PartitionEnds::new(Offset(start), Offset(end)));
+            Share { committed, ends, ..Share::default() }.lag()
+        };
+        assert_eq!(lag(10, 0, 30), Some(20));
+        assert_eq!(lag(10, 25, 30), Some(5));
+        assert_eq!(lag(10, 30, 30), Some(0), "nobody could ever read them");
+        assert_eq!(lag(30, 0, 20), Some(0), "its ends were asked for before");
+    }
+}

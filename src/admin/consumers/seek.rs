@@ -1,0 +1,104 @@
+//! Where a group without members goes on: looked up first, so that it can be shown, then committed.
+
+use std::collections::BTreeMap;
+
+use ringmain_client::{Client, ClientError, ErrorCode, GroupOffset, Offset, PartitionIndex, Start};
+use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
+
+use super::unknown_ends;
+
+/// The partitions that are meant.
+#[derive(Clone, Debug, Default)]
+pub struct Place {
+    /// Those that the group has read, if none is named.
+    pub topic: Option<String>,
+    /// All, if none is named.
+    pub partitions: Vec<u32>,
+}
+
+/// A partition in which a group goes on elsewhere.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub topic: String,
+    pub partition: PartitionIndex,
+    /// None where it has committed nothing.
+    pub from: Option<Offset>,
+    pub to: Offset,
+}
+
+/// Looks up what `to` means in each partition now. An offset that a partition does not have becomes its nearest end.
+///
+/// # Errors
+/// When topic or partition do not exist, or no answer comes in time.
+pub async fn plan(client: &Client, group: &str, place: &Place, to: Start) -> Result<Vec<Move>, ClientError> {
+    let committed = client.committed_offsets(group).await?;
+    let committed: BTreeMap<(String, PartitionIndex), Offset> =
+        committed.into_iter().map(|offset| ((offset.topic, offset.partition), offset.offset)).collect();
+    let partitions: Vec<(String, PartitionIndex)> = match &place.topic {
+        None => committed.keys().cloned().collect(),
+        Some(topic) => {
+            let known = client.refreshed_topic(topic).await?;
+            let named = place.partitions.iter().copied().map(PartitionIndex);
+            let all = (0..known.partitions()).map(PartitionIndex);
+            let wanted: Vec<_> = if place.partitions.is_empty() { all.collect() } else { named.collect() };
+            wanted.iter().try_for_each(|&index| known.partition(index).map(drop))?;
+            wanted.into_iter().map(|index| (topic.clone(), index)).collect()
+        }
+    };
+    let mut topics: Vec<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+    topics.dedup();
+    let topics = client.metadata(Some(topics)).await?;
+    let ends = client.ends(&topics).await?;
+    let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
+    let mut moves = Vec::new();
+    for (topic, partition) in partitions {
+        let id = ids.get(topic.as_str()).map(|&id| PartitionId::new(id, partition));
+        let Some(ends) = id.and_then(|id| ends.get(&id)) else {
+            return Err(without_ends(&topic, partition));
+        };
+        let to = match to {
+            Start::Beginning => ends.start,
+            Start::End => ends.end,
+            Start::Offset(offset) => offset.max(ends.start).min(ends.stored_end),
+            start => client.offset_of(&topic, partition, start).await?,
+        };
+        let from = committed.get(&(topic.clone(), partition)).copied();
+        moves.push(Move { topic, partition, from, to });
+    }
+    Ok(moves)
+}
+
+fn without_ends(topic: &str, partition: PartitionIndex) -> ClientError {
+    let message = format!("{}, or move the group only in other partitions", unknown_ends(topic, partition));
+    ClientError::Refused { code: ErrorCode::NotLeader, message }
+}
+
+/// Commits it.
+///
+/// # Errors
+/// When the group has members: they would go on where they are, and commit that.
+pub async fn carry_out(client: &Client, group: &str, moves: &[Move]) -> Result<(), ClientError> {
+    let offset = |one: &Move| GroupOffset {
+        topic: one.topic.clone(),
+        partition: one.partition,
+        offset: one.to,
+        leader_epoch: LeaderEpoch(-1),
+        metadata: String::new(),
+        committed_at: TimestampMs(-1),
+    };
+    client.commit_offsets(group, moves.iter().map(offset).collect()).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_moves_a_group_where_nobody_leads_is_told_why_it_fails_and_where_to_look() {
+        let error = without_ends("orders", PartitionIndex(3));
+        assert_eq!(error.code(), ErrorCode::NotLeader);
+        let told = error.to_string();
+        assert!(told.contains("orders/3") && told.contains("it has no leader"), "{told}");
+        assert!(told.contains("; see `ringmain cluster health`, or "), "{told}");
+    }
+}

@@ -1,0 +1,68 @@
+//! Bytes in JSON: text where they are text, base64 where they are not.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
+use serde_json::{Value, json};
+
+use super::Schema;
+
+/// Bytes as they stand in JSON: a string where they are UTF-8, `{"base64": …}` where not, null where there are none.
+#[derive(Clone, Copy, Debug)]
+pub struct JsonBytes<'a>(pub Option<&'a [u8]>);
+
+impl Serialize for JsonBytes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some(bytes) = self.0 else { return serializer.serialize_none() };
+        match std::str::from_utf8(bytes) {
+            Ok(text) => serializer.serialize_str(text),
+            Err(_) => {
+                let mut map = serializer.serialize_map(Some(1))?;
+                map.serialize_entry("base64", &STANDARD.encode(bytes))?;
+                map.end()
+            }
+        }
+    }
+}
+
+impl Schema for JsonBytes<'_> {
+    fn schema() -> Value {
+        let base64 = json!({
+            "type": "object",
+            "properties": { "base64": { "type": "string", "contentEncoding": "base64" } },
+            "required": ["base64"],
+        });
+        json!({ "anyOf": [{ "type": "string" }, base64, { "type": "null" }] })
+    }
+}
+
+/// The same, owned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnedBytes(pub Option<Vec<u8>>);
+
+impl Serialize for OwnedBytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        JsonBytes(self.0.as_deref()).serialize(serializer)
+    }
+}
+
+impl Schema for OwnedBytes {
+    fn schema() -> Value {
+        JsonBytes::schema()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_in_json_are_text_or_base64_or_null() {
+        let json = |bytes| serde_json::to_string(&JsonBytes(bytes)).expect("written");
+        assert_eq!(json(None), "null");
+        assert_eq!(json(Some(b"")), "\"\"");
+        assert_eq!(json(Some("a\"\u{e4}\n".as_bytes())), "\"a\\\"\u{e4}\\n\"");
+        assert_eq!(json(Some(b"\xff")), "{\"base64\":\"/w==\"}");
+    }
+}

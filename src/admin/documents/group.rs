@@ -1,0 +1,235 @@
+//! Consumer groups.
+
+use ringmain_client::{
+    GroupListing, GroupMemberDescription, GroupRebalance, TimestampMs, assigned_partitions,
+};
+
+use super::answers;
+use crate::consumers::{Finding, GroupStatus, Move, Share};
+
+answers! {
+    /// Consumer groups by name.
+    struct GroupsDocument {
+        groups: Vec<GroupListingDocument>,
+    }
+
+    /// A group in a list.
+    struct GroupListingDocument {
+        group: String,
+        /// Empty, PreparingRebalance, CompletingRebalance or Stable.
+        state: String,
+        /// Null where only offsets were ever committed.
+        protocol_type: Option<String>,
+        members: u32,
+    }
+
+    /// A group, who is in it, and how far it is.
+    struct GroupDocument {
+        group: String,
+        /// Empty, PreparingRebalance, CompletingRebalance or Stable.
+        state: String,
+        since_ms: i64,
+        generation: i32,
+        protocol_type: Option<String>,
+        /// How partitions are shared out.
+        protocol: Option<String>,
+        leader: Option<String>,
+        /// Records that the group has not read, where that is known.
+        lag: i64,
+        members: Vec<GroupMemberDocument>,
+        partitions: Vec<GroupPartitionDocument>,
+        /// The last ones, oldest first.
+        rebalances: Vec<RebalanceDocument>,
+    }
+
+    /// A member.
+    struct GroupMemberDocument {
+        member: String,
+        /// The id that it keeps over restarts.
+        instance: Option<String>,
+        client: String,
+        host: String,
+        /// How far it is: to_join, joined, to_sync, synced or assigned.
+        step: String,
+        /// Since when nothing was heard of it.
+        silent_ms: u64,
+        session_timeout_ms: u32,
+        rebalance_timeout_ms: u32,
+        partitions: Vec<PlaceDocument>,
+    }
+
+    /// A partition by the name of its topic.
+    struct PlaceDocument {
+        topic: String,
+        partition: u32,
+    }
+
+    /// How far a group is in a partition.
+    struct GroupPartitionDocument {
+        topic: String,
+        partition: u32,
+        /// The next record that it reads; null where it has not said.
+        committed_offset: Option<i64>,
+        committed_at_ms: Option<i64>,
+        end_offset: Option<i64>,
+        lag: Option<i64>,
+        /// When the first record was written that it has not read.
+        waits_since_ms: Option<i64>,
+        /// Who reads it.
+        member: Option<String>,
+    }
+
+    /// A rebalance of the past.
+    struct RebalanceDocument {
+        at_ms: i64,
+        /// Null if it has not come to that.
+        ended_ms: Option<i64>,
+        member: String,
+        /// What the member did.
+        cause: String,
+        reason: Option<String>,
+    }
+
+    /// Why a group is as it is.
+    struct ExplanationDocument {
+        group: String,
+        state: String,
+        /// Whether nobody has to do anything.
+        well: bool,
+        findings: Vec<FindingDocument>,
+    }
+
+    /// Something that is worth knowing.
+    struct FindingDocument {
+        /// A stable name.
+        code: String,
+        /// Whether somebody should do something.
+        trouble: bool,
+        what: String,
+        advice: String,
+    }
+
+    /// Where a group goes on.
+    struct SeekDocument {
+        group: String,
+        /// Whether it was only looked up.
+        dry_run: bool,
+        partitions: Vec<MoveDocument>,
+    }
+
+    /// A partition in which a group goes on elsewhere.
+    struct MoveDocument {
+        topic: String,
+        partition: u32,
+        /// Null where the group had committed nothing.
+        from_offset: Option<i64>,
+        to_offset: i64,
+    }
+
+    /// Groups that are gone.
+    struct DeletedGroupsDocument {
+        groups: Vec<String>,
+    }
+}
+
+impl GroupsDocument {
+    pub fn new(groups: Vec<GroupListing>) -> Self {
+        let listed = |GroupListing { group, state, protocol_type, members }| GroupListingDocument {
+            group,
+            state,
+            protocol_type,
+            members,
+        };
+        Self { groups: groups.into_iter().map(listed).collect() }
+    }
+}
+
+impl GroupDocument {
+    pub fn new(standing: &GroupStatus) -> Self {
+        let GroupStatus { name, group, shares } = standing;
+        Self {
+            group: name.clone(),
+            state: group.state.clone(),
+            since_ms: group.since.get(),
+            generation: group.generation,
+            protocol_type: group.protocol_type.clone(),
+            protocol: group.protocol.clone(),
+            leader: group.leader.clone(),
+            lag: shares.iter().filter_map(Share::lag).sum(),
+            members: group.members.iter().map(GroupMemberDocument::new).collect(),
+            partitions: shares.iter().map(GroupPartitionDocument::new).collect(),
+            rebalances: group.rebalances.iter().map(RebalanceDocument::new).collect(),
+        }
+    }
+}
+
+impl GroupMemberDocument {
+    fn new(member: &GroupMemberDescription) -> Self {
+        let place = |(topic, partition): (String, ringmain_client::PartitionIndex)| PlaceDocument {
+            topic,
+            partition: partition.get(),
+        };
+        Self {
+            member: member.member.clone(),
+            instance: member.instance.clone(),
+            client: member.client.clone(),
+            host: member.host.trim_start_matches('/').to_owned(),
+            step: member.step.clone(),
+            silent_ms: member.silent_ms,
+            session_timeout_ms: member.session_timeout_ms,
+            rebalance_timeout_ms: member.rebalance_timeout_ms,
+            partitions: assigned_partitions(member).unwrap_or_default().into_iter().map(place).collect(),
+        }
+    }
+}
+
+impl GroupPartitionDocument {
+    fn new(share: &Share) -> Self {
+        Self {
+            topic: share.topic.clone(),
+            partition: share.partition.get(),
+            committed_offset: share.committed.map(|(offset, _)| offset.get()),
+            committed_at_ms: share.committed.map(|(_, at)| at.get()),
+            end_offset: share.ends.map(|ends| ends.stored_end.get()),
+            lag: share.lag(),
+            waits_since_ms: share.waits_since.map(TimestampMs::get),
+            member: share.member.clone(),
+        }
+    }
+}
+
+impl RebalanceDocument {
+    fn new(rebalance: &GroupRebalance) -> Self {
+        let GroupRebalance { at, ended, member, cause, reason } = rebalance.clone();
+        Self { at_ms: at.get(), ended_ms: ended.map(TimestampMs::get), member, cause, reason }
+    }
+}
+
+impl ExplanationDocument {
+    pub fn new(standing: &GroupStatus, findings: Vec<Finding>) -> Self {
+        let document = |Finding { code, is_trouble, what, advice }| FindingDocument {
+            code: String::from(code),
+            trouble: is_trouble,
+            what,
+            advice,
+        };
+        Self {
+            group: standing.name.clone(),
+            state: standing.group.state.clone(),
+            well: !findings.iter().any(|finding| finding.is_trouble),
+            findings: findings.into_iter().map(document).collect(),
+        }
+    }
+}
+
+impl SeekDocument {
+    pub fn new(group: &str, dry_run: bool, moves: &[Move]) -> Self {
+        let document = |one: &Move| MoveDocument {
+            topic: one.topic.clone(),
+            partition: one.partition.get(),
+            from_offset: one.from.map(|from| from.get()),
+            to_offset: one.to.get(),
+        };
+        Self { group: group.to_owned(), dry_run, partitions: moves.iter().map(document).collect() }
+    }
+}

@@ -1,0 +1,276 @@
+//! Whether a node is as it should be.
+
+use ringmain_client::TransactionDescription;
+use ringmain_metadata::health::{
+    catching_up_words, full_disk_words, leaderless_words, of_counter, under_replicated_words,
+};
+use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
+use ringmain_wire::native::hot::HotResponse;
+use ringmain_wire::native::messages::{ShardStats, StatsResponse};
+use ringmain_wire::plural::{agreeing, counted};
+
+use super::{HotDocument, TransactionDocument, answers};
+
+answers! {
+    /// Whether the node that answers is healthy.
+    struct HealthDocument {
+        healthy: bool,
+        node: u32,
+        version: String,
+        shards: usize,
+        /// What is not as it should be, in words.
+        problems: Vec<String>,
+        /// The nodes of its cluster, as this one sees them; none where it is of a release before it could tell.
+        nodes: Vec<PeerDocument>,
+        /// Nodes that are leaving and partitions that are moving, and what that waits for, in words.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        under_way: Vec<String>,
+        /// Partitions of the cluster that get more than their shards can take, and what helps, in words. Nothing is broken, so they leave
+        /// the node healthy.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        hot: Vec<String>,
+    }
+
+    /// A node of the cluster.
+    struct PeerDocument {
+        node: u32,
+        /// Where other nodes find it; empty for the one that answers.
+        address: String,
+        /// Empty before it was ever heard.
+        version: String,
+        reachable: bool,
+    }
+}
+
+impl HealthDocument {
+    /// The same with those of the `open` transactions that hold readers back for too long.
+    pub fn with_transactions(mut self, open: Vec<TransactionDescription>) -> Self {
+        self.problems.extend(open.into_iter().filter_map(|told| TransactionDocument::new(told).problem()));
+        Self { healthy: self.problems.is_empty(), ..self }
+    }
+
+    /// The same with hot partitions, and with their keys as far as these were told.
+    pub fn with_hot(self, told: Option<HotResponse>) -> Self {
+        Self { hot: told.map_or_else(Vec::new, |told| HotDocument::new(told).in_short()), ..self }
+    }
+
+    pub fn new(stats: &StatsResponse, cluster: Option<&ClusterDescription>) -> Self {
+        let reported = cluster.iter().flat_map(|cluster| &cluster.problems).cloned();
+        let is_reported = cluster.is_some();
+        let is_among_others = cluster.is_some_and(|cluster| cluster.nodes.len() > 1);
+        let problems: Vec<String> = reported
+            .chain(certificate_problem(stats))
+            .chain(stats.shards.iter().flat_map(|shard| problems_of(shard, is_reported, is_among_others)))
+            .collect();
+        Self {
+            healthy: problems.is_empty(),
+            node: stats.node.get(),
+            version: stats.broker_version.clone(),
+            shards: stats.shards.len(),
+            problems,
+            nodes: cluster.iter().flat_map(|cluster| &cluster.nodes).map(PeerDocument::new).collect(),
+            under_way: Vec::new(),
+            hot: Vec::new(),
+        }
+    }
+}
+
+impl PeerDocument {
+    fn new(node: &NodeDescription) -> Self {
+        Self {
+            node: node.node.get(),
+            address: node.address.clone(),
+            version: node.broker_version.clone(),
+            reachable: node.reachable,
+        }
+    }
+}
+
+/// A certificate is told of so many days before it ends.
+const CERTIFICATE_DAYS: u64 = 14;
+
+/// What is wrong with the node's certificate: its first shard tells how that stands.
+fn certificate_problem(stats: &StatsResponse) -> Option<String> {
+    let told = |name: &str| {
+        let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+        counters.find(|counter| counter.name == name).map(|counter| counter.value)
+    };
+    let days = told("certificate_days_left");
+    let is_refused = told("certificate_renewal_refused").is_some_and(|refused| refused > 0);
+    let end = match days.filter(|&days| days <= CERTIFICATE_DAYS) {
+        // An older certificate is refused by every client.
+        Some(0) => Some("the certificate ends within a day, or has ended".to_owned()),
+        Some(days) => Some(format!("the certificate ends in {}", counted(days, "day"))),
+        None => None,
+    };
+    let remedy = if is_refused {
+        "the files that were to renew it cannot be used; the broker's log says why"
+    } else {
+        "put a new one in its place, and the broker takes it without a restart"
+    };
+    match end {
+        Some(end) => Some(format!("{end}: {remedy}")),
+        None => is_refused.then(|| format!("the certificate stays the old one: {remedy}")),
+    }
+}
+
+/// What a shard's numbers say; `is_reported`: the cluster itself has said what is wrong between nodes, of which there are several if
+/// `is_among_others`.
+fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> Vec<String> {
+    let shard = stats.shard;
+    let told =
+        |name: &str| stats.counters.iter().find(|counter| counter.name == name).map(|counter| counter.value);
+    let count = |name: &str| told(name).unwrap_or(0);
+    // Version 0.1.0 only tells how often damage was found.
+    let corrupt = told("segments_corrupt").unwrap_or_else(|| count("segments_damaged_total"));
+    let (damaged, unserved) = (count("partitions_damaged"), count("segments_unserved"));
+    let behind: Vec<_> = stats.counters.iter().filter_map(of_counter).collect();
+    let all = [
+        (count("disk_full"), full_disk_words(is_among_others).to_owned()),
+        (
+            count("partitions_held_by_clock"),
+            format!(
+                "the wall clock was set far ahead: retention deletes records of {} within an hour; if the clock is \
+                 wrong, put it right (timedatectl), and they stay",
+                counted(count("partitions_held_by_clock"), "partition")
+            ),
+        ),
+        (
+            damaged,
+            format!(
+                "{} {} no records; `ringmain debug verify` on the stopped node says where",
+                counted(damaged, "partition"),
+                agreeing(damaged, "is damaged and takes", "are damaged and take")
+            ),
+        ),
+        (
+            corrupt,
+            format!("rot was found in {}; the broker's log says where", counted(corrupt, "segment")),
+        ),
+        (
+            unserved,
+            format!(
+                "{} {} missing, unreadable or damaged: readers do not get all of {} records; the broker's log says which",
+                counted(unserved, "segment"),
+                agreeing(unserved, "is", "are"),
+                agreeing(unserved, "its", "their")
+            ),
+        ),
+        (
+            count("inspections_held_up"),
+            "segments cannot be inspected, so that rot would go unnoticed; raise the limits of open files and of threads \
+             (ulimit -n, ulimit -u)"
+                .to_owned(),
+        ),
+        (
+            count("partitions_without_leader"),
+            leaderless_words(count("partitions_without_leader")),
+        ),
+        (
+            count("partitions_under_replicated"),
+            under_replicated_words(count("partitions_under_replicated"), &behind),
+        ),
+        (
+            count("partitions_catching_up"),
+            catching_up_words(count("partitions_catching_up")),
+        ),
+        (
+            if is_reported { 0 } else { count("outside_cluster") },
+            "the node has not joined the cluster of its peers yet: each of them has to connect once; the broker's log says \
+             more".to_owned(),
+        ),
+        (
+            if is_reported { 0 } else { count("nodes_unreachable") },
+            format!(
+                "{} of the other nodes cannot be reached; the broker's log says why",
+                count("nodes_unreachable")
+            ),
+        ),
+    ];
+    all.into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(_, words)| format!("shard {shard}: {words}"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{NodeId, ShardId};
+    use ringmain_wire::native::messages::Counter;
+
+    use super::*;
+
+    fn stats(counters: &[(&str, u64)]) -> StatsResponse {
+        let counters =
+            counters.iter().map(|&(name, value)| Counter { name: name.to_owned(), value }).collect();
+        let shards = vec![ShardStats { shard: ShardId(1), counters, ..ShardStats::default() }];
+        StatsResponse { shards, ..StatsResponse::default() }
+    }
+
+    #[test]
+    fn a_node_without_problems_is_healthy() {
+        let fine = stats(&[("disk_full", 0), ("partitions_damaged", 0), ("storage_faults_total", 3)]);
+        assert_eq!(HealthDocument::new(&fine, None).problems, Vec::<String>::new());
+    }
+
+    #[test]
+    fn each_problem_is_named_with_its_shard() {
+        let stats = stats(&[
+            ("disk_full", 1),
+            ("partitions_damaged", 2),
+            ("segments_damaged_total", 1),
+            ("segments_unserved", 4),
+            ("inspections_held_up", 1),
+            ("partitions_held_by_clock", 1),
+        ]);
+        let found = HealthDocument::new(&stats, None).problems;
+        assert_eq!(found.len(), 6, "{found:?}");
+        assert!(found.iter().all(|problem| problem.starts_with("shard 1: ")));
+        assert!(found.iter().any(|problem| problem.contains("2 partitions")), "{found:?}");
+    }
+
+    #[test]
+    fn one_thing_is_told_in_the_singular() {
+        let one = ["partitions_held_by_clock", "partitions_damaged", "segments_corrupt", "segments_unserved"];
+        let found = HealthDocument::new(&stats(&one.map(|name| (name, 1))), None).problems;
+        for (problem, words) in found.iter().zip([
+            "deletes records of 1 partition within",
+            "1 partition is damaged and takes no records; ",
+            "rot was found in 1 segment; ",
+            "1 segment is missing, unreadable or damaged: readers do not get all of its records; ",
+        ]) {
+            assert!(problem.contains(words), "{problem}");
+        }
+        assert_eq!(found.len(), one.len(), "{found:?}");
+    }
+
+    #[test]
+    fn damage_that_is_repaired_is_no_problem() {
+        let problems = |counters: &[(&str, u64)]| HealthDocument::new(&stats(counters), None).problems.len();
+        assert_eq!(problems(&[("segments_damaged_total", 2), ("segments_corrupt", 0)]), 0);
+        assert_eq!(problems(&[("segments_damaged_total", 2), ("segments_corrupt", 1)]), 1);
+        assert_eq!(problems(&[("segments_damaged_total", 2)]), 1, "a node that cannot tell");
+    }
+
+    #[test]
+    fn what_is_wrong_between_nodes_is_said_once_and_first() {
+        let stats = stats(&[
+            ("nodes_unreachable", 1),
+            ("partitions_under_replicated", 3),
+            ("partitions_catching_up", 1),
+            ("partitions_behind_on_node_3_disk_full", 3),
+        ]);
+        let cluster = ClusterDescription {
+            nodes: vec![NodeDescription { node: NodeId(2), ..NodeDescription::default() }],
+            problems: vec!["node 2 (a:1) cannot be reached: connection refused".to_owned()],
+            ..ClusterDescription::default()
+        };
+        let health = HealthDocument::new(&stats, Some(&cluster));
+        assert_eq!(health.problems.len(), 3, "{health:?}");
+        assert_eq!(health.problems[0], cluster.problems[0]);
+        let lacking = "3 partitions led here have fewer copies in sync than there should be: the disk of node 3 is full; ";
+        assert!(health.problems[1].contains(lacking), "{health:?}");
+        assert!(health.problems[2].contains("1 partition has fewer records here"), "{health:?}");
+        assert_eq!((health.nodes[0].node, health.nodes[0].reachable), (2, false));
+    }
+}

@@ -1,0 +1,33 @@
+//! JSON documents that programs read: the command line and HTTP give the same ones. Fields may only be added.
+
+mod acl;
+mod bytes;
+mod group;
+mod health;
+mod hot;
+mod layout;
+mod node;
+mod quota;
+mod record;
+mod schema;
+mod topic;
+mod transaction;
+mod user;
+
+pub use self::acl::{AclDocument, AclsDocument, TrialDocument};
+pub use self::bytes::JsonBytes;
+pub use self::group::{
+    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, SeekDocument,
+};
+pub use self::health::HealthDocument;
+pub use self::hot::{BusyDocument, HotDocument};
+pub use self::layout::{LayoutDocument, LossDocument};
+pub use self::node::{InfoDocument, StageDocument};
+pub use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};
+pub use self::record::RecordDocument;
+pub use self::schema::{Field, Schema, answers, requests, schema_of};
+pub use self::topic::{
+    DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, durability,
+};
+pub use self::transaction::{AbortedDocument, TransactionDocument, TransactionsDocument};
+pub use self::user::{DeletedUsersDocument, UserDocument, UsersDocument};

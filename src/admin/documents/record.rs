@@ -1,0 +1,65 @@
+//! A record that was read.
+
+use bytes::Bytes;
+use ringmain_client::Record;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{JsonBytes, Schema};
+
+/// A record for programs.
+#[derive(Serialize)]
+pub struct RecordDocument<'a> {
+    topic: &'a str,
+    partition: u32,
+    offset: i64,
+    timestamp_ms: i64,
+    key: JsonBytes<'a>,
+    value: JsonBytes<'a>,
+    headers: Vec<HeaderDocument<'a>>,
+}
+
+#[derive(Serialize)]
+struct HeaderDocument<'a> {
+    name: JsonBytes<'a>,
+    value: JsonBytes<'a>,
+}
+
+impl<'a> RecordDocument<'a> {
+    pub fn new(record: &'a Record) -> Self {
+        let header = |(name, value): &'a (Bytes, Option<Bytes>)| HeaderDocument {
+            name: JsonBytes(Some(name)),
+            value: JsonBytes(value.as_deref()),
+        };
+        Self {
+            topic: &record.topic,
+            partition: record.partition.get(),
+            offset: record.offset.get(),
+            timestamp_ms: record.timestamp.get(),
+            key: JsonBytes(record.key.as_deref()),
+            value: JsonBytes(record.value.as_deref()),
+            headers: record.headers.iter().map(header).collect(),
+        }
+    }
+}
+
+impl Schema for RecordDocument<'_> {
+    fn schema() -> Value {
+        let bytes = JsonBytes::schema();
+        let header = json!({ "type": "object", "properties": { "name": bytes, "value": bytes } });
+        json!({
+            "type": "object",
+            "description": "A record; key and value are strings, or {\"base64\": …} where they are not UTF-8.",
+            "properties": {
+                "topic": String::schema(),
+                "partition": u32::schema(),
+                "offset": i64::schema(),
+                "timestamp_ms": i64::schema(),
+                "key": bytes,
+                "value": bytes,
+                "headers": { "type": "array", "items": header },
+            },
+            "required": ["topic", "partition", "offset", "timestamp_ms", "key", "value", "headers"],
+        })
+    }
+}

@@ -1,0 +1,212 @@
+//! Topics and their partitions.
+
+use std::collections::BTreeMap;
+
+use ringmain_client::ClientError;
+use ringmain_metadata::config::{self, IN_SYNC_MIN, SettingsInForce};
+use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
+use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
+use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
+
+use super::answers;
+
+/// First and next offset of each partition that was asked, or why they are not known.
+pub type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
+
+answers! {
+    /// All topics by name.
+    struct TopicsDocument {
+        topics: Vec<TopicLine>,
+    }
+
+    /// A line of a topic list.
+    struct TopicLine {
+        name: String,
+        id: String,
+        partitions: u32,
+        replication_factor: u16,
+        /// What it takes on the disks of the node that answers; null where nobody asked.
+        bytes_on_disk: Option<u64>,
+    }
+
+    /// A topic.
+    struct TopicDocument {
+        name: String,
+        /// Another one after the topic was deleted and created again.
+        id: String,
+        replication_factor: u16,
+        /// What an acknowledgement means.
+        durability: String,
+        /// Within how many milliseconds compaction removes a value whose key was deleted or has another one since; null where nothing
+        /// limits that.
+        replaced_gone_within_ms: Option<u64>,
+        partitions: Vec<PartitionDocument>,
+        /// Settings that differ from the defaults.
+        configs: BTreeMap<String, String>,
+        /// All settings, with the values in force.
+        values: BTreeMap<String, String>,
+        /// Settings whose effect is not the one that they have in Kafka, each with what happens instead. Left out if there are none.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        differences: BTreeMap<String, String>,
+        /// What it takes on the disks of the node that answers; null where nobody asked.
+        bytes_on_disk: Option<u64>,
+    }
+
+    /// A partition.
+    struct PartitionDocument {
+        partition: u32,
+        /// The node that leads it; null where none does.
+        leader: Option<u32>,
+        shard: u16,
+        leader_epoch: i32,
+        /// The first offset that is stored.
+        start_offset: Option<i64>,
+        /// The offset of the next record.
+        end_offset: Option<i64>,
+        damaged: bool,
+        /// Why the offsets are not known; null where they are, or where nobody asked.
+        offsets_error: Option<String>,
+        /// Null where nobody asked.
+        replicas: Option<Vec<ReplicaDocument>>,
+    }
+
+    /// A replica of a partition, as its leader sees it.
+    struct ReplicaDocument {
+        node: u32,
+        /// Whether it keeps up with the leader.
+        in_sync: bool,
+        /// Records that it lacks on stable storage; null where that is not known.
+        lag: Option<i64>,
+    }
+
+    /// A topic that is gone.
+    struct DeletedDocument {
+        name: String,
+        id: String,
+    }
+}
+
+/// What an acknowledgement means.
+pub fn durability(topic: &TopicDescription) -> String {
+    settings(topic).durability(topic.replication_factor > 1)
+}
+
+fn differences(topic: &TopicDescription) -> BTreeMap<String, String> {
+    let set = topic.configs.iter();
+    let differing =
+        set.filter_map(|entry| Some((entry.key.clone(), config::difference(&entry.key, &entry.value)?)));
+    let replicas = topic.replication_factor;
+    let unreachable = (settings(topic).min_insync_replicas > replicas.into()).then(|| {
+        (
+            IN_SYNC_MIN.to_owned(),
+            format!("records with acks=all are refused while the replication factor is {replicas}"),
+        )
+    });
+    differing.chain(unreachable).collect()
+}
+
+fn number_of(leader: NodeId) -> Option<u32> {
+    (leader != NO_NODE).then(|| leader.get())
+}
+
+fn settings(topic: &TopicDescription) -> SettingsInForce {
+    let configs = topic.configs.iter().map(|entry| (entry.key.clone(), entry.value.clone()));
+    SettingsInForce::of(&configs.collect())
+}
+
+impl TopicsDocument {
+    pub fn new(topics: &[TopicSummary]) -> Self {
+        let line = |topic: &TopicSummary| TopicLine {
+            name: topic.name.clone(),
+            id: topic.id.to_string(),
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            bytes_on_disk: None,
+        };
+        Self { topics: topics.iter().map(line).collect() }
+    }
+
+    /// The same with what they take.
+    #[must_use]
+    pub fn with_sizes(mut self, sizes: &[TopicSize]) -> Self {
+        let sizes: BTreeMap<String, u64> =
+            sizes.iter().map(|size| (size.id.to_string(), size.bytes)).collect();
+        for topic in &mut self.topics {
+            topic.bytes_on_disk = Some(sizes.get(&topic.id).copied().unwrap_or(0));
+        }
+        self
+    }
+}
+
+impl TopicDocument {
+    pub fn new(topic: &TopicDescription, ends: &Ends) -> Self {
+        let partition = |metadata: &PartitionMetadata| {
+            let PartitionMetadata { index, leader, shard, leader_epoch, damaged } = metadata;
+            let (ends, error) = match ends.get(index) {
+                Some(Ok(ends)) => (Some(ends), None),
+                Some(Err(error)) => (None, Some(error.to_string())),
+                None => (None, None),
+            };
+            PartitionDocument {
+                partition: index.get(),
+                leader: number_of(*leader),
+                shard: shard.get(),
+                leader_epoch: leader_epoch.get(),
+                start_offset: ends.map(|(start, _)| start.get()),
+                end_offset: ends.map(|(_, end)| end.get()),
+                damaged: *damaged,
+                offsets_error: error,
+                replicas: None,
+            }
+        };
+        Self {
+            name: topic.name.clone(),
+            id: topic.id.to_string(),
+            replication_factor: topic.replication_factor,
+            durability: durability(topic),
+            replaced_gone_within_ms: settings(topic).replaced_gone_within_ms(),
+            partitions: topic.partitions.iter().map(partition).collect(),
+            configs: topic.configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect(),
+            values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
+            differences: differences(topic),
+            bytes_on_disk: None,
+        }
+    }
+
+    /// The same with what it takes.
+    #[must_use]
+    pub fn with_size(self, sizes: &[TopicSize]) -> Self {
+        let size = sizes.iter().find(|size| size.id.to_string() == self.id);
+        Self { bytes_on_disk: Some(size.map_or(0, |size| size.bytes)), ..self }
+    }
+
+    /// The same with what the leaders of its partitions say.
+    #[must_use]
+    pub fn with_replicas(mut self, replicas: &TopicReplicas) -> Self {
+        for partition in &replicas.partitions {
+            let replica = |status: &ReplicaStatus| ReplicaDocument {
+                node: status.node.get(),
+                in_sync: status.in_sync,
+                lag: Some(status.lag).filter(|&lag| lag >= 0),
+            };
+            if let Some(known) = self.partitions.get_mut(partition.index.get() as usize) {
+                known.replicas = Some(partition.replicas.iter().map(replica).collect());
+                (known.leader, known.leader_epoch) =
+                    (number_of(partition.leader), partition.leader_epoch.get());
+            }
+        }
+        self
+    }
+
+    /// One line for each setting whose effect differs from Kafka's.
+    pub fn difference_lines(&self) -> impl Iterator<Item = String> {
+        let line =
+            |(key, value): (&String, &String)| Some(format!("{key}={value}: {}", self.differences.get(key)?));
+        self.configs.iter().filter_map(line)
+    }
+
+    /// The answer to a change, for which nobody asks the partitions.
+    pub fn without_offsets(topic: &TopicDescription) -> Self {
+        Self::new(topic, &Ends::new())
+    }
+}

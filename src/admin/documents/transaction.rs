@@ -1,0 +1,147 @@
+//! Transactional ids, and their transactions.
+
+use ringmain_client::TransactionDescription;
+
+use super::answers;
+use crate::consumers::age;
+
+/// A transaction that holds readers back for longer is a problem.
+const OPEN_MS_MAX: u64 = 60_000;
+/// So many partitions are named in the words of a problem.
+const PARTITIONS_NAMED_MAX: usize = 8;
+
+answers! {
+    /// Transactional ids in order.
+    struct TransactionsDocument {
+        transactions: Vec<TransactionDocument>,
+    }
+
+    /// A transactional id, and its last transaction.
+    struct TransactionDocument {
+        transactional_id: String,
+        /// As Kafka names it.
+        state: String,
+        producer_id: i64,
+        producer_epoch: i32,
+        /// A transaction that is open for longer is aborted.
+        timeout_ms: u32,
+        /// When the last one began, if one has.
+        started_ms: Option<i64>,
+        /// For how long it has held readers back, if it still does.
+        open_ms: Option<u64>,
+        /// Where it has yet to end.
+        partitions: Vec<TransactionPartitionDocument>,
+    }
+
+    /// A partition that belongs to a transaction.
+    struct TransactionPartitionDocument {
+        topic: String,
+        partition: u32,
+    }
+
+    /// The transactional id whose transaction was aborted.
+    struct AbortedDocument {
+        transactional_id: String,
+    }
+}
+
+impl TransactionDocument {
+    pub fn new(told: TransactionDescription) -> Self {
+        let partitions = told.topics.iter().flat_map(|topic| {
+            let indexes = topic.partitions.iter();
+            indexes.map(|index| TransactionPartitionDocument {
+                topic: topic.name.clone(),
+                partition: index.get(),
+            })
+        });
+        Self {
+            partitions: partitions.collect(),
+            transactional_id: told.id,
+            state: told.state,
+            producer_id: told.holder.producer.get(),
+            producer_epoch: told.holder.epoch.get().into(),
+            timeout_ms: told.timeout_ms,
+            started_ms: Some(told.started.get()).filter(|&started| started >= 0),
+            open_ms: told.open_ms,
+        }
+    }
+
+    /// For how long it has held readers back, in words.
+    pub fn open_for(&self) -> Option<String> {
+        self.open_ms.map(|ms| age(i64::try_from(ms).unwrap_or(i64::MAX)))
+    }
+
+    /// Its first partitions, and how many more there are.
+    pub fn partition_words(&self, named_max: usize) -> String {
+        let named = self.partitions.iter().take(named_max);
+        let named: Vec<_> = named.map(|it| format!("{}/{}", it.topic, it.partition)).collect();
+        match self.partitions.len() - named.len() {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        }
+    }
+
+    /// What is wrong with it, and what to do.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let open_for = self.open_for().filter(|_| self.open_ms > Some(OPEN_MS_MAX))?;
+        let Self { transactional_id: id, producer_id, .. } = self;
+        let remedy = if self.state == "Ongoing" {
+            format!(
+                "the broker aborts it when it is {} old; if its producer hangs or is gone: ringmain txn abort {}",
+                age(self.timeout_ms.into()),
+                shell_word(id)
+            )
+        } else {
+            "it is decided, and ends as soon as these partitions take records: see `ringmain topic describe`"
+                .to_owned()
+        };
+        Some(format!(
+            "the transaction of {id:?} (producer {producer_id}) has held readers of {} back for {open_for}: {remedy}",
+            self.partition_words(PARTITIONS_NAMED_MAX)
+        ))
+    }
+}
+
+/// An id, which any client may have chosen, as it can be pasted into a shell.
+fn shell_word(id: &str) -> String {
+    if id.starts_with('-') || id.contains(char::is_control) {
+        "ID".to_owned()
+    } else if id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter)) {
+        id.to_owned()
+    } else {
+        format!("'{}'", id.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_client::{PartitionIndex, TransactionTopic};
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_is_a_problem_after_a_minute() {
+        let problem = |id: &str, state: &str, open_ms| {
+            let partitions = (0..10).map(PartitionIndex).collect();
+            let told = TransactionDescription {
+                id: id.to_owned(),
+                state: state.to_owned(),
+                timeout_ms: 900_000,
+                open_ms,
+                topics: vec![TransactionTopic { name: "t".to_owned(), partitions, ..Default::default() }],
+                ..Default::default()
+            };
+            TransactionDocument::new(told).problem()
+        };
+        assert_eq!(
+            (problem("a", "Ongoing", Some(60_000)), problem("a", "CompleteCommit", None)),
+            (None, None)
+        );
+        assert_eq!(
+            problem("a b", "Ongoing", Some(61_000)).unwrap(),
+            "the transaction of \"a b\" (producer 0) has held readers of t/0, t/1, t/2, t/3, t/4, t/5, t/6, t/7 and 2 more back \
+             for 61 s: the broker aborts it when it is 15 min old; if its producer hangs or is gone: ringmain txn abort 'a b'"
+        );
+        assert!(problem("a", "PrepareCommit", Some(61_000)).unwrap().contains("it is decided"));
+    }
+}

@@ -1,0 +1,136 @@
+//! `acl allow`, `acl deny` and `acl remove`.
+
+use clap::{ArgGroup, Args};
+use ringmain_access::permissions::{ANY, Acl, CLUSTER, Kind, Operation, USER};
+use ringmain_admin::documents::AclsDocument;
+use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
+
+use super::BrokerForOthers;
+use crate::common::Format;
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+
+/// What becomes of a permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Allow,
+    Deny,
+    Remove,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("what").required(true).args(["topic", "group", "transactional_id", "cluster"]))]
+pub struct ChangeArguments {
+    /// Whom it concerns; '*' is everybody, ANONYMOUS whoever has not logged in.
+    #[arg(long, value_name = "NAME")]
+    user: String,
+    /// What: read, write, create, delete, alter, describe, all, … See the manual.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "WORD,…", value_parser = parse_operation)]
+    operation: Vec<Operation>,
+    /// Of this topic; '*' is each.
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Of this consumer group.
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// Of this transactional id.
+    #[arg(long, value_name = "NAME")]
+    transactional_id: Option<String>,
+    /// Of the cluster: create topics, change users and permissions.
+    #[arg(long)]
+    cluster: bool,
+    /// Of all whose names begin so.
+    #[arg(long, conflicts_with = "cluster")]
+    prefix: bool,
+    /// Only from this IP address.
+    #[arg(long, value_name = "ADDRESS", default_value = ANY, hide_default_value = true)]
+    host: String,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+fn parse_operation(text: &str) -> Result<Operation, String> {
+    Operation::of_name(text).ok_or_else(|| {
+        let known: Vec<&str> = Operation::ALL.iter().map(|operation| operation.name()).collect();
+        format!("expected {}", known.join(", "))
+    })
+}
+
+impl ChangeArguments {
+    /// One for each operation.
+    fn acls(&self, is_allowed: bool) -> Vec<AclEntry> {
+        let named = [
+            (Kind::Topic, &self.topic),
+            (Kind::Group, &self.group),
+            (Kind::TransactionalId, &self.transactional_id),
+        ];
+        let named = named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)));
+        let (kind, name) = named.unwrap_or_else(|| (Kind::Cluster, CLUSTER.to_owned()));
+        let entry = |operation: &Operation| AclEntry {
+            // As lists of Kafka's tools have it.
+            principal: format!("{USER}{}", self.user.strip_prefix(USER).unwrap_or(&self.user)),
+            kind: kind.number(),
+            name: name.clone(),
+            is_prefix: self.prefix,
+            operation: operation.number(),
+            is_allowed,
+            host: self.host.clone(),
+        };
+        self.operation.iter().map(entry).collect()
+    }
+}
+
+/// What is wrong with one, or would never mean anything.
+fn problem_of(entry: &AclEntry, change: Change) -> Option<String> {
+    let acl = match Acl::parse(entry.clone()) {
+        Ok(acl) => acl,
+        Err(problem) => return Some(problem),
+    };
+    // What others have made can be removed as it is.
+    if change == Change::Remove {
+        return None;
+    }
+    let (kind, name, operation) = (acl.kind, &acl.name, acl.operation);
+    if !kind.has(operation) {
+        return Some(format!("nobody can {operation} a {kind}; see the manual for what there is"));
+    }
+    let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty() && !acl.is_prefix)?;
+    Some(format!(
+        "{name:?} is one name and no pattern: for all that begin so, use --{kind} {prefix} --prefix"
+    ))
+}
+
+/// Changes permissions, and says which.
+pub(super) fn run(arguments: &ChangeArguments, change: Change, format: Format) -> Result<(), Failure> {
+    let wanted = arguments.acls(change != Change::Deny);
+    // Said here, before somebody has to log in for it.
+    if let Some(problem) = wanted.iter().find_map(|entry| problem_of(entry, change)) {
+        return Err(Failure::usage(problem));
+    }
+    let changed = with_client(&arguments.broker.broker(), async |client| {
+        if change != Change::Remove {
+            client
+                .alter_acls(AlterAclsRequest { add: wanted.clone(), ..AlterAclsRequest::default() })
+                .await?;
+            return Ok(wanted);
+        }
+        let either = [wanted, arguments.acls(false)].concat();
+        let known = client.list_acls().await?.acls;
+        let remove: Vec<AclEntry> = either.into_iter().filter(|entry| known.contains(entry)).collect();
+        if remove.is_empty() {
+            let words = "there is no such permission or ban";
+            return Err(Failure::passed_on(EXIT_FAILED, "unknown_acl", words).hint("see `ringmain acl list`"));
+        }
+        client.alter_acls(AlterAclsRequest { remove: remove.clone(), ..AlterAclsRequest::default() }).await?;
+        Ok(remove)
+    })?;
+    match format {
+        Format::Json => write_document(&AclsDocument::changed(changed)),
+        Format::Text => {
+            let verb = if change == Change::Remove { "removed: " } else { "" };
+            let line = |entry| Acl::parse(entry).map(|acl| format!("{verb}{acl}\n")).unwrap_or_default();
+            write_text(&changed.into_iter().map(line).collect::<String>())
+        }
+    }
+}

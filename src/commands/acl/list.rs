@@ -1,0 +1,102 @@
+//! `acl list`.
+
+use clap::Args;
+use ringmain_access::permissions::{Force, USER};
+use ringmain_admin::documents::{AclDocument, AclsDocument};
+
+use super::BrokerForOthers;
+use crate::common::Format;
+use crate::failure::{Failure, note};
+use crate::output::{Table, write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain acl list
+  ringmain acl list --user billing --format json")]
+pub struct ListArguments {
+    /// Only those of this user.
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+/// Prints permissions by user, and whether they refuse anything.
+pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
+    let mut told = with_client(&arguments.broker.broker(), async |client| Ok(client.list_acls().await?))?;
+    if let Some(user) = &arguments.user {
+        let principal = format!("{USER}{user}");
+        told.acls.retain(|acl| acl.principal == principal);
+    }
+    let force = told.force;
+    let document = AclsDocument::new(told);
+    match format {
+        Format::Json => write_document(&document),
+        Format::Text => {
+            write_text(&table(&document.acls).render())?;
+            if let Some(words) = words_of(force) {
+                note(format, "permissions", words);
+            }
+            Ok(())
+        }
+    }
+}
+
+/// What people have to know who think that permissions refuse something.
+fn words_of(force: u8) -> Option<&'static str> {
+    if force == Force::Open.number() {
+        Some(
+            "this node refuses nobody anything: permissions are in force with `serve --auth required`, or with `--auth optional` after `ringmain acl trial off`",
+        )
+    } else if force == Force::Trial.number() {
+        Some(
+            "this is a trial: what would be refused is done, and told in the log; `ringmain acl trial off` ends it",
+        )
+    } else {
+        None
+    }
+}
+
+fn table(acls: &[AclDocument]) -> Table {
+    let mut table = Table::new(&["USER", "MAY", "OPERATION", "ON", "NAME", "FROM"]);
+    for acl in acls {
+        let may = if acl.allowed { "yes" } else { "no" };
+        let name = if acl.prefix { format!("{}…", acl.name) } else { acl.name.clone() };
+        let user = acl.principal.strip_prefix(USER).unwrap_or(&acl.principal).to_owned();
+        let (operation, kind, host) = (acl.operation.clone(), acl.resource.clone(), acl.host.clone());
+        table.row(vec![user, may.to_owned(), operation, kind, name, host]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
+
+    use super::*;
+
+    #[test]
+    fn the_document_and_the_table_say_the_same() {
+        let acl = AclEntry {
+            principal: "User:ann".to_owned(),
+            kind: 2,
+            name: "ord".to_owned(),
+            is_prefix: true,
+            operation: 10,
+            is_allowed: false,
+            host: "*".to_owned(),
+        };
+        let document = AclsDocument::new(AclsResponse { acls: vec![acl], trial: Some(true), force: 1 });
+        assert_eq!(
+            table(&document.acls).render(),
+            "USER  MAY  OPERATION         ON     NAME  FROM\nann   no   describe-configs  topic  ord…  *\n"
+        );
+        assert_eq!(
+            serde_json::to_string(&document).expect("written"),
+            "{\"acls\":[{\"principal\":\"User:ann\",\"allowed\":false,\"operation\":\"describe-configs\",\"resource\":\"topic\",\
+             \"name\":\"ord\",\"prefix\":true,\"host\":\"*\"}],\"in_force\":\"trial\"}"
+        );
+    }
+}

@@ -1,0 +1,80 @@
+//! `ringmain acl …`.
+
+mod change;
+mod list;
+mod trial;
+
+use core::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use self::change::{Change, ChangeArguments};
+use self::list::ListArguments;
+use self::trial::TrialArguments;
+use super::encryption::TlsArguments;
+use super::failure::Failure;
+use super::login::LoginArguments;
+use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
+
+#[derive(Debug, Subcommand)]
+pub enum AclVerb {
+    /// Permit a user something.
+    #[command(after_help = "\
+Examples:
+  ringmain acl allow --user billing --operation read --topic orders
+  ringmain acl allow --user billing --operation read --group billing- --prefix
+  ringmain acl allow --user ops --operation all --cluster")]
+    Allow(ChangeArguments),
+    /// Forbid a user something, whatever else permits it.
+    #[command(after_help = "\
+Examples:
+  ringmain acl deny --user '*' --operation all --topic salaries
+  ringmain acl deny --user billing --operation write,delete --topic '*'")]
+    Deny(ChangeArguments),
+    /// Take permissions and bans back.
+    #[command(after_help = "\
+Examples:
+  ringmain acl remove --user billing --operation read --topic orders")]
+    Remove(ChangeArguments),
+    /// List permissions and bans.
+    List(ListArguments),
+    /// Only tell in the log what would be refused, or refuse it.
+    Trial(TrialArguments),
+}
+
+/// Runs one of them.
+pub fn run(verb: &AclVerb, format: Format) -> Result<(), Failure> {
+    match verb {
+        AclVerb::Allow(arguments) => change::run(arguments, Change::Allow, format),
+        AclVerb::Deny(arguments) => change::run(arguments, Change::Deny, format),
+        AclVerb::Remove(arguments) => change::run(arguments, Change::Remove, format),
+        AclVerb::List(arguments) => list::run(arguments, format),
+        AclVerb::Trial(arguments) => trial::run(arguments, format),
+    }
+}
+
+/// How to reach a broker, for commands whose `--user` is not who asks.
+#[derive(Debug, Args)]
+pub(crate) struct BrokerForOthers {
+    /// Native address of the broker, or several separated by commas.
+    #[arg(long, env = "RINGMAIN_BROKER", default_value = "127.0.0.1:7092", value_name = "ADDR[,ADDR…]", value_parser = parse_brokers)]
+    broker: String,
+    /// How long to wait for anything, in seconds or with a unit (500ms, 2m) [default: 30].
+    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    tls: TlsArguments,
+    /// The user to log in as, where the broker asks for that: --user is whom the command concerns.
+    #[arg(long = "as", env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
+    login: Option<String>,
+    /// The file whose first line is the password of the user who logs in; - reads it from stdin.
+    #[arg(long, env = "RINGMAIN_PASSWORD_FILE", value_name = "FILE", help_heading = "Login")]
+    password_file: Option<String>,
+}
+
+impl BrokerForOthers {
+    pub(crate) fn broker(&self) -> BrokerArguments {
+        let login = LoginArguments { user: self.login.clone(), password_file: self.password_file.clone() };
+        BrokerArguments { broker: self.broker.clone(), timeout: self.timeout, tls: self.tls.clone(), login }
+    }
+}

@@ -1,0 +1,46 @@
+//! `acl trial`.
+
+use clap::{Args, ValueEnum};
+use ringmain_admin::documents::TrialDocument;
+use ringmain_wire::native::permissions::AlterAclsRequest;
+
+use super::BrokerForOthers;
+use crate::common::Format;
+use crate::failure::Failure;
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain acl trial on
+  ringmain acl trial off")]
+pub struct TrialArguments {
+    /// on: nothing is refused, and the log has each refusal that would come, with the command that permits it. off: it is refused.
+    #[arg(value_enum)]
+    trial: Trial,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Trial {
+    On,
+    Off,
+}
+
+/// Begins or ends a trial on all nodes.
+pub(super) fn run(arguments: &TrialArguments, format: Format) -> Result<(), Failure> {
+    let is_on = arguments.trial == Trial::On;
+    let request = AlterAclsRequest { trial: Some(is_on), ..AlterAclsRequest::default() };
+    with_client(&arguments.broker.broker(), async |client| Ok(client.alter_acls(request.clone()).await?))?;
+    let words = if is_on {
+        "what permissions would refuse is told in the log of each node, and done\n"
+    } else {
+        "what nobody has permitted is refused, by nodes that take logins\n"
+    };
+    match format {
+        Format::Json => write_document(&TrialDocument { trial: is_on }),
+        Format::Text => write_text(words),
+    }
+}

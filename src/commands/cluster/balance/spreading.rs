@@ -1,0 +1,211 @@
+//! Where partitions are to be so that racks and nodes have equally much, with few moves.
+
+use std::collections::BTreeMap;
+
+use ringmain_metadata::layout::spread::{Racked, sharing};
+use ringmain_wire::ids::NodeId;
+
+/// What a partition weighs for being there. As much again is divided among all of them by their load.
+const WEIGHT: u64 = 1_000;
+
+/// One of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Partition {
+    /// The one to lead first.
+    pub(super) nodes: Vec<NodeId>,
+    /// In any unit.
+    pub(super) load: u64,
+}
+
+/// The same partitions, spread over these nodes: copies over racks, then over nodes, then leaders among their copies. A partition
+/// with a replica on any other node stays as it is, because its move would wait for a node that is down.
+pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Partition> {
+    let all: u128 = partitions.iter().map(|partition| u128::from(partition.load)).sum();
+    let divided = u128::from(WEIGHT) * partitions.len() as u128;
+    let weight = |partition: &Partition| {
+        WEIGHT + (divided * u128::from(partition.load)).checked_div(all).unwrap_or(0) as u64
+    };
+    let is_usable = |node: &NodeId| nodes.iter().any(|(other, _)| other == node);
+    let movable =
+        (0..partitions.len()).filter(|&place| partitions[place].nodes.iter().all(is_usable)).collect();
+    let mut cluster =
+        Cluster { nodes, weights: partitions.iter().map(weight).collect(), movable, partitions };
+    cluster.part_racks();
+    cluster.even_out(Burden::Copy);
+    cluster.even_out(Burden::Lead);
+    cluster.partitions
+}
+
+/// What a node does for a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Burden {
+    Copy,
+    Lead,
+}
+
+impl Burden {
+    fn bearers(self, partition: &Partition) -> &[NodeId] {
+        if self == Self::Copy { &partition.nodes } else { &partition.nodes[..partition.nodes.len().min(1)] }
+    }
+}
+
+struct Cluster<'a> {
+    nodes: &'a [Racked<'a>],
+    partitions: Vec<Partition>,
+    weights: Vec<u64>,
+    /// The indexes of the partitions that may be changed.
+    movable: Vec<usize>,
+}
+
+impl Cluster<'_> {
+    /// What each node bears.
+    fn sums(&self, burden: Burden) -> BTreeMap<NodeId, u64> {
+        let mut sums: BTreeMap<NodeId, u64> = self.nodes.iter().map(|&(node, _)| (node, 0)).collect();
+        for (partition, weight) in self.partitions.iter().zip(&self.weights) {
+            for node in burden.bearers(partition) {
+                sums.entry(*node).and_modify(|sum| *sum += weight);
+            }
+        }
+        sums
+    }
+
+    /// How many other copies of a partition would fail together with one on `node`, in place of the one on `from`.
+    fn crowding(&self, partition: &Partition, from: NodeId, node: NodeId) -> usize {
+        let racked = |node: &NodeId| self.nodes.iter().copied().find(|(other, _)| other == node);
+        let Some(node) = racked(&node).filter(|(_, rack)| rack.is_some()) else { return 0 };
+        sharing(
+            node,
+            &partition.nodes.iter().filter(|other| **other != from).filter_map(racked).collect::<Vec<_>>(),
+        )
+    }
+
+    /// Copies that share a rack go to one that has fewer.
+    fn part_racks(&mut self) {
+        let mut sums = self.sums(Burden::Copy);
+        for place in self.movable.clone() {
+            for from in self.partitions[place].nodes.clone().into_iter().rev() {
+                let partition = &self.partitions[place];
+                let free = sums.iter().filter(|(node, _)| !partition.nodes.contains(node));
+                let best = free.map(|(&node, &sum)| (self.crowding(partition, from, node), sum, node)).min();
+                if let Some((_, _, to)) =
+                    best.filter(|(crowding, ..)| *crowding < self.crowding(partition, from, from))
+                {
+                    self.shift(Burden::Copy, place, (from, to), &mut sums);
+                }
+            }
+        }
+    }
+
+    /// From nodes that bear much to those that bear little, as long as that brings them nearer to each other.
+    fn even_out(&mut self, burden: Burden) {
+        let mut sums = self.sums(burden);
+        // The heaviest first, so that few do.
+        let mut order = self.movable.clone();
+        order.sort_by_key(|&place| core::cmp::Reverse(self.weights[place]));
+        let mut has_shifted = true;
+        while core::mem::take(&mut has_shifted) {
+            for &place in &order {
+                if let Some(way) = self.best_way(burden, place, &sums) {
+                    self.shift(burden, place, way, &mut sums);
+                    has_shifted = true;
+                }
+            }
+        }
+    }
+
+    /// From which node to which a partition is best shifted. Not for a gain that the next measurement may take back.
+    fn best_way(
+        &self,
+        burden: Burden,
+        place: usize,
+        sums: &BTreeMap<NodeId, u64>,
+    ) -> Option<(NodeId, NodeId)> {
+        let (partition, weight) = (&self.partitions[place], self.weights[place]);
+        let ways = burden.bearers(partition).iter().flat_map(|&from| sums.keys().map(move |&to| (from, to)));
+        let gaps = ways.filter_map(|(from, to)| Some((sums.get(&from)?.checked_sub(sums[&to])?, (from, to))));
+        let is_possible = |&(_, (from, to)): &(u64, (NodeId, NodeId))| match burden {
+            Burden::Copy => {
+                !partition.nodes.contains(&to)
+                    && self.crowding(partition, from, to) <= self.crowding(partition, from, from)
+            }
+            Burden::Lead => partition.nodes.contains(&to),
+        };
+        gaps.filter(|(gap, _)| *gap >= weight + WEIGHT / 2).filter(is_possible).max().map(|(_, way)| way)
+    }
+
+    fn shift(
+        &mut self,
+        burden: Burden,
+        place: usize,
+        (from, to): (NodeId, NodeId),
+        sums: &mut BTreeMap<NodeId, u64>,
+    ) {
+        for node in &mut self.partitions[place].nodes {
+            if *node == from {
+                *node = to;
+            } else if *node == to && burden == Burden::Lead {
+                *node = from;
+            }
+        }
+        sums.entry(from).and_modify(|sum| *sum -= self.weights[place]);
+        sums.entry(to).and_modify(|sum| *sum += self.weights[place]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn on(nodes: &[u32], load: u64) -> Partition {
+        Partition { nodes: nodes.iter().copied().map(NodeId).collect(), load }
+    }
+
+    fn racks(racks: &[&'static str]) -> Vec<Racked<'static>> {
+        (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
+    }
+
+    fn counts(partitions: &[Partition], burden: Burden, nodes: u32) -> Vec<usize> {
+        let count = |node| {
+            partitions.iter().filter(|partition| burden.bearers(partition).contains(&NodeId(node))).count()
+        };
+        (1..=nodes).map(count).collect()
+    }
+
+    #[test]
+    fn a_new_node_gets_its_part_and_what_is_even_stays() {
+        let nodes = racks(&["", "", "", ""]);
+        let after = spread(&nodes, vec![on(&[1, 2, 3], 0); 12]);
+        assert_eq!(
+            (counts(&after, Burden::Copy, 4), counts(&after, Burden::Lead, 4)),
+            (vec![9; 4], vec![3; 4])
+        );
+        assert_eq!(spread(&nodes, after.clone()), after);
+    }
+
+    #[test]
+    fn partitions_with_a_replica_on_a_node_that_is_down_stay_and_count() {
+        let before = [vec![on(&[1, 4], 0); 2], vec![on(&[1, 2], 0); 2]].concat();
+        let after = spread(&racks(&["", "", ""]), before.clone());
+        assert_eq!(after[..2], before[..2]);
+        assert_eq!(counts(&after, Burden::Copy, 4), [2; 4]);
+    }
+
+    #[test]
+    fn partitions_with_all_the_load_do_not_stay_on_one_node() {
+        let before = [vec![on(&[1], 500); 2], vec![on(&[2], 0); 2]].concat();
+        let after = spread(&racks(&["", ""]), before);
+        assert_ne!(after[0].nodes, after[1].nodes);
+        assert_eq!(counts(&after, Burden::Copy, 2), [2, 2]);
+    }
+
+    #[test]
+    fn copies_leave_a_rack_that_has_two_and_never_join_one() {
+        let after = spread(&racks(&["a", "a", "b", "b", "c", "c"]), vec![on(&[1, 2, 3], 0); 6]);
+        for Partition { nodes, .. } in &after {
+            let mut racks: Vec<u32> = nodes.iter().map(|node| node.get().div_ceil(2)).collect();
+            racks.sort_unstable();
+            assert_eq!(racks, [1, 2, 3]);
+        }
+        assert_eq!(counts(&after, Burden::Copy, 6), [3; 6]);
+    }
+}

@@ -1,0 +1,53 @@
+//! `cluster decommission`.
+
+use clap::Args;
+use ringmain_admin::documents::LayoutDocument;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse};
+
+use super::moves::{self, MoveArguments};
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::number::parse_node;
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain cluster decommission 1 --throttle 100MiB --wait 3600
+  ringmain cluster decommission 1 --cancel
+
+Nothing new goes to the node, its partitions move to others, and then it is no member any more: stop it. A node that is
+dead goes without its help. If some partitions have nowhere to go, they are named and nothing moves.")]
+pub struct DecommissionArguments {
+    /// Number of the node.
+    #[arg(value_parser = parse_node)]
+    node: NodeId,
+    /// Let it stay after all. What has begun to move goes on; `cluster reassign --cancel` takes that back.
+    #[arg(long, conflicts_with_all = ["throttle", "wait"])]
+    cancel: bool,
+    #[command(flatten)]
+    moves: MoveArguments,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Lets a node leave, or stay.
+pub(super) fn run(arguments: &DecommissionArguments, format: Format) -> Result<(), Failure> {
+    let (node, stays) = (arguments.node, arguments.cancel);
+    let has_left = |layout: &LayoutResponse| layout.former_nodes.contains(&node);
+    let layout = with_client(&arguments.broker, async |client| {
+        client.decommission(DecommissionRequest { node, stays, throttle: arguments.moves.throttle }).await?;
+        arguments.moves.layout(&client, format, has_left).await
+    })?;
+    match format {
+        Format::Json => write_document(&LayoutDocument::new(&layout))?,
+        Format::Text if stays => write_text(&format!("node {node} stays\n"))?,
+        Format::Text if has_left(&layout) => {
+            write_text(&format!("node {node} has left the cluster: stop it\n"))?;
+        }
+        Format::Text => write_text(&moves::status(&layout))?,
+    }
+    arguments.moves.check_waited(has_left(&layout))
+}

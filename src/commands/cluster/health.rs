@@ -1,0 +1,118 @@
+//! `cluster health`.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use ringmain_admin::consumers::open_transactions;
+use ringmain_admin::documents::HealthDocument;
+use ringmain_wire::native::hot::HotRequest;
+use ringmain_wire::plural::counted;
+
+use crate::clock::instant;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{write_document, write_text};
+use crate::session::{if_known, with_client};
+use crate::time::parse_duration;
+
+/// Exit code where something is not as it should be.
+const EXIT_UNHEALTHY: u8 = 10;
+/// Between two questions while it is waited.
+const ASKED_EVERY: Duration = Duration::from_millis(200);
+/// A broker has so long to answer the last of them.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain cluster health
+  ringmain cluster health --wait 30   # until the broker is up and well
+
+It asks one node: of several in --broker the first that answers. Ask each node by itself.
+
+Exit code 0 means healthy, 10 that something is wrong, 1 that no broker could be asked.")]
+pub struct HealthArguments {
+    /// Wait until it is healthy, for so many seconds at most; a broker that cannot be reached is waited for too.
+    #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Says whether the node that answers is healthy, and what is wrong if it is not.
+pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Failure> {
+    let until = arguments.wait.map(|wait| instant() + wait);
+    let health = loop {
+        let asked = with_client(&in_time(&arguments.broker, until), async |client| {
+            let (stats, cluster) = (client.stats().await?, if_known(client.describe_cluster().await)?);
+            let under_way = if_known(client.layout(false).await)?.unwrap_or_default().under_way;
+            let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
+            let (open, hot) =
+                tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
+            Ok(health.with_transactions(open).with_hot(if_known(hot)?))
+        });
+        let is_fine = asked.as_ref().is_ok_and(|health| health.healthy);
+        if is_fine || !until.is_some_and(pause_before) {
+            break asked?;
+        }
+    };
+    match format {
+        Format::Json => write_document(&health)?,
+        Format::Text if health.healthy => {
+            write_text(&healthy_words(&health))?;
+        }
+        Format::Text => write_text(&format!("{}\n", health.problems.join("\n")))?,
+    }
+    if format == Format::Text {
+        health.under_way.iter().try_for_each(|words| write_text(&format!("under way: {words}\n")))?;
+        health.hot.iter().try_for_each(|words| write_text(&format!("hot: {words}\n")))?;
+    }
+    if health.healthy {
+        return Ok(());
+    }
+    let problems = counted(health.problems.len(), "problem");
+    let words = format!("node {} is not healthy: {problems}", health.node);
+    Err(Failure::with_exit(EXIT_UNHEALTHY, "unhealthy", words))
+}
+
+/// The same broker, which may take no longer than what is left until `until`.
+fn in_time(broker: &BrokerArguments, until: Option<Instant>) -> BrokerArguments {
+    let left = until.map(|until| until.saturating_duration_since(instant()).max(ANSWERS_WITHIN));
+    BrokerArguments { timeout: broker.timeout.into_iter().chain(left).min(), ..broker.clone() }
+}
+
+/// One line; in a cluster with its nodes.
+fn healthy_words(health: &HealthDocument) -> String {
+    let nodes: Vec<String> = health.nodes.iter().map(|node| node.node.to_string()).collect();
+    let others =
+        if nodes.len() > 1 { format!("; nodes {} are there", nodes.join(", ")) } else { String::new() };
+    format!("healthy: node {}, shards {}{others}\n", health.node, health.shards)
+}
+
+/// Lets a moment pass, if `until` is not over.
+fn pause_before(until: Instant) -> bool {
+    let left = until.saturating_duration_since(instant());
+    std::thread::park_timeout(left.min(ASKED_EVERY));
+    !left.is_zero()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_hangs_is_not_waited_for_beyond_the_time_that_was_given() {
+        let timeout = |given: Option<u64>, wait: Option<u64>| {
+            let broker = BrokerArguments {
+                timeout: given.map(Duration::from_secs),
+                ..BrokerArguments::own("a:1".to_owned())
+            };
+            in_time(&broker, wait.map(|wait| instant() + Duration::from_secs(wait))).timeout
+        };
+        assert_eq!(timeout(None, None), None);
+        assert_eq!(timeout(Some(3), None), Some(Duration::from_secs(3)));
+        assert_eq!(timeout(Some(3), Some(60)), Some(Duration::from_secs(3)));
+        assert!(timeout(Some(30), Some(5)).is_some_and(|timeout| timeout <= Duration::from_secs(5)));
+        assert_eq!(timeout(None, Some(0)), Some(ANSWERS_WITHIN));
+    }
+}

@@ -1,0 +1,140 @@
+//! What the commands share that move partitions: their flags, asking for moves, waiting for them, and showing how far they are.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use ringmain_client::Client;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::layout::{LayoutResponse, MoveProgress, PartitionMove, ReassignRequest};
+use ringmain_wire::plural::size;
+
+use crate::clock::instant;
+use crate::common::Format;
+use crate::failure::Failure;
+use crate::output::{Progress, Table};
+use crate::session::Interrupts;
+use crate::size::parse_size;
+use crate::time::parse_duration;
+
+/// Partitions of one request, whose body has room for the longest names.
+pub(super) const MOVES_A_REQUEST: usize = 2_000;
+/// Between two questions while it is waited.
+pub(super) const ASKED_EVERY: Duration = Duration::from_millis(250);
+/// The exit code after Ctrl-C, as shells have it.
+const EXIT_INTERRUPTED: u8 = 130;
+/// What is said then.
+const INTERRUPTED: &str =
+    "interrupted: only the waiting ends, and the move goes on; see `ringmain cluster reassign --status`";
+
+#[derive(Debug, Args)]
+pub(super) struct MoveArguments {
+    /// Bytes a second that each node may send, and receive, for moves until none is left; off for any number.
+    #[arg(long, value_name = "SIZE|off", value_parser = parse_throttle)]
+    pub(super) throttle: Option<u64>,
+    /// Wait until it is done, for so many seconds at most; it goes on without this command.
+    #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
+    wait: Option<Duration>,
+}
+
+fn parse_throttle(text: &str) -> Result<u64, String> {
+    match text {
+        "off" => Ok(0),
+        _ => Some(parse_size(text)?)
+            .filter(|&bytes| bytes > 0)
+            .ok_or_else(|| "nothing would move at 0; off lifts a throttle".to_owned()),
+    }
+}
+
+impl MoveArguments {
+    /// How the cluster stands; where it is to be waited, once it `is_done` or time is up.
+    pub(super) async fn layout(
+        &self,
+        client: &Client,
+        format: Format,
+        is_done: impl Fn(&LayoutResponse) -> bool,
+    ) -> Result<LayoutResponse, Failure> {
+        let until = instant() + self.wait.unwrap_or_default();
+        let progress = Progress::new(format == Format::Text && self.wait.is_some());
+        let looking = Self::look(client, until, &progress, is_done);
+        if self.wait.is_none() {
+            return looking.await;
+        }
+        let mut interrupts = Interrupts::listen()?;
+        tokio::select! {
+            layout = looking => layout,
+            () = interrupts.next() => Err(Failure::passed_on(EXIT_INTERRUPTED, "interrupted", INTERRUPTED)),
+        }
+    }
+
+    async fn look(
+        client: &Client,
+        until: Instant,
+        progress: &Progress,
+        is_done: impl Fn(&LayoutResponse) -> bool,
+    ) -> Result<LayoutResponse, Failure> {
+        loop {
+            let layout = client.layout(false).await?;
+            if is_done(&layout) || instant() >= until {
+                return Ok(layout);
+            }
+            progress.show(
+                layout.under_way.iter().find(|words| words.contains("moving")).map_or("", String::as_str),
+            );
+            tokio::time::sleep(ASKED_EVERY).await;
+        }
+    }
+
+    /// Fails if it was to be waited for something that is not done.
+    pub(super) fn check_waited(&self, is_done: bool) -> Result<(), Failure> {
+        if is_done || self.wait.is_none() {
+            return Ok(());
+        }
+        let failure = Failure::failed("still_moving", "the time of --wait is over, and it is not done yet");
+        Err(failure.hint("it goes on; see `ringmain cluster reassign --status`"))
+    }
+}
+
+/// Whether nothing moves, or is going to. A node that has yet to learn of its cluster knows no members.
+pub(super) fn is_at_rest(layout: &LayoutResponse) -> bool {
+    layout.moves.is_empty() && layout.moves_planned == 0 && !layout.nodes.is_empty()
+}
+
+/// Asks for these moves.
+pub(super) async fn ask_for(
+    client: &Client,
+    moves: &[PartitionMove],
+    throttle: Option<u64>,
+) -> Result<(), Failure> {
+    if moves.is_empty() {
+        return Ok(client.reassign(ReassignRequest { moves: Vec::new(), throttle }).await?);
+    }
+    for (number, some) in moves.chunks(MOVES_A_REQUEST).enumerate() {
+        let asked = client.reassign(ReassignRequest { moves: some.to_vec(), throttle }).await;
+        asked.map_err(|error| match number * MOVES_A_REQUEST {
+            0 => Failure::from(error),
+            taken => Failure::from(error).followed_by(&format!(" (the first {taken} partitions are moving)")),
+        })?;
+    }
+    Ok(())
+}
+
+/// Numbers of nodes with commas between them.
+pub(super) fn list(nodes: &[NodeId]) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// The moves under way, and what they wait for.
+pub(super) fn status(layout: &LayoutResponse) -> String {
+    if layout.under_way.is_empty() {
+        return "nothing is moving\n".to_owned();
+    }
+    let mut table = Table::new(&["TOPIC", ">PARTITION", "FROM", "TO", ">LEFT", "WAITS FOR"]);
+    for MoveProgress { topic, index, from, to, bytes_left, waits_for } in &layout.moves {
+        let left = bytes_left.map_or_else(|| "-".to_owned(), size);
+        table.row(vec![topic.clone(), index.to_string(), list(from), list(to), left, list(waits_for)]);
+    }
+    let table = if layout.moves.is_empty() { String::new() } else { table.render() };
+    let throttle =
+        layout.throttle.map(|bytes| format!("throttle: {}/s for each node and direction\n", size(bytes)));
+    format!("{table}{}\n{}", layout.under_way.join("\n"), throttle.unwrap_or_default())
+}

@@ -1,0 +1,98 @@
+//! Groups that had read records which a recovery has lost. New records get those offsets again, and the groups would pass over them.
+
+use std::collections::BTreeMap;
+
+use ringmain_admin::consumers::{Move, carry_out};
+use ringmain_client::{Client, ClientError, GroupErrorCode, GroupOffset, Offset, PartitionIndex};
+use ringmain_wire::native::layout::{Orphan, RecoverResponse};
+
+use crate::common::Format;
+use crate::failure::{Failure, note};
+
+/// Where partitions ended when they went on.
+type Ends<'a> = BTreeMap<(&'a str, PartitionIndex), Offset>;
+
+/// Sets them back to where their partitions went on, and says so; of a group that has consumers, what people have to do.
+pub(super) async fn set_back(client: &Client, loss: &RecoverResponse, format: Format) -> Result<(), Failure> {
+    let ends = ends_of(loss);
+    if ends.is_empty() {
+        return Ok(());
+    }
+    let unchecked = |error: ClientError| {
+        Failure::from(error)
+            .followed_by(" (the cluster has recovered, but not all consumer groups were looked at)")
+            .hint("set groups that have read beyond the offsets above back to those, with `ringmain group seek`")
+    };
+    for group in client.list_groups("").await.map_err(unchecked)? {
+        let name = &group.group;
+        let moves = beyond(client.committed_offsets(name).await.map_err(unchecked)?, &ends);
+        if moves.is_empty() {
+            continue;
+        }
+        let place = |one: &Move| format!("{}/{} at offset {}", one.topic, one.partition, one.to);
+        let places = moves.iter().map(place).collect::<Vec<_>>().join(", ");
+        match carry_out(client, name, &moves).await {
+            Ok(()) => {
+                let words = format!("group {name:?} had read records that are lost, and goes on in {places}");
+                note(format, "group_set_back", &words);
+            }
+            Err(ClientError::Group { code: GroupErrorCode::UnknownMember, .. }) => {
+                let words = format!(
+                    "group {name:?} had read records that are lost, and its consumers may pass over new ones: stop them, and let it go \
+                     on in {places} with `ringmain group seek`"
+                );
+                note(format, "group_beyond_loss", &words);
+            }
+            Err(error) => return Err(unchecked(error)),
+        }
+    }
+    Ok(())
+}
+
+/// Those that are known: a node that could not be asked may have any.
+fn ends_of(loss: &RecoverResponse) -> Ends<'_> {
+    let end = |orphan: &Orphan| orphan.end.or(is_wholly_lost(orphan, loss).then_some(Offset::ZERO));
+    loss.partitions.iter().filter_map(|it| Some(((it.topic.as_str(), it.index), end(it)?))).collect()
+}
+
+/// Whether all nodes that had a copy of a partition have other disks now.
+pub(super) fn is_wholly_lost(orphan: &Orphan, loss: &RecoverResponse) -> bool {
+    orphan.nodes.iter().all(|node| loss.emptied.contains(node))
+}
+
+fn beyond(committed: Vec<GroupOffset>, ends: &Ends<'_>) -> Vec<Move> {
+    let back = |GroupOffset { topic, partition, offset, .. }| {
+        let to = ends.get(&(topic.as_str(), partition)).copied().filter(|end| *end < offset)?;
+        Some(Move { topic, partition, from: Some(offset), to })
+    };
+    committed.into_iter().filter_map(back).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_group_goes_back_only_where_it_is_known_to_be_beyond_what_is_left() {
+        let orphan = |(index, node, end): (u32, u32, Option<i64>)| Orphan {
+            topic: "orders".to_owned(),
+            index: PartitionIndex(index),
+            nodes: vec![NodeId(node)],
+            end: end.map(Offset),
+        };
+        let partitions =
+            [(0, 1, Some(40)), (1, 1, Some(100)), (2, 2, None), (3, 3, None)].map(orphan).to_vec();
+        let loss = RecoverResponse { partitions, emptied: vec![NodeId(2)], ..RecoverResponse::default() };
+        let committed = |index| GroupOffset {
+            topic: "orders".to_owned(),
+            partition: PartitionIndex(index),
+            offset: Offset(100),
+            ..GroupOffset::default()
+        };
+        let moves = beyond((0..5).map(committed).collect(), &ends_of(&loss));
+        let moves: Vec<(u32, i64)> = moves.iter().map(|one| (one.partition.get(), one.to.get())).collect();
+        assert_eq!(moves, [(0, 40), (2, 0)]);
+    }
+}

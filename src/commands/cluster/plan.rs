@@ -1,0 +1,110 @@
+//! Plans of moves, in the JSON of `kafka-reassign-partitions`.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::Path;
+
+use ringmain_wire::ids::{NodeId, PartitionIndex};
+use ringmain_wire::native::layout::PartitionMove;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+
+/// A plan for 100,000 partitions is far smaller.
+const BYTES_MAX: u64 = 64 << 20;
+const FORM: &str = r#"a plan looks like {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2, 4]}]}"#;
+
+/// Where partitions are to be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Plan {
+    #[serde(default = "version")]
+    version: u32,
+    pub(super) partitions: Vec<Entry>,
+}
+
+/// One of them. Kafka's tool also names directories, of which a node has one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) topic: String,
+    pub(super) partition: u32,
+    /// The one to lead first.
+    pub(super) replicas: Vec<u32>,
+}
+
+const fn version() -> u32 {
+    1
+}
+
+impl Entry {
+    pub(super) fn new(topic: &str, partition: u32, nodes: &[NodeId]) -> Self {
+        Self { topic: topic.to_owned(), partition, replicas: nodes.iter().map(|node| node.get()).collect() }
+    }
+
+    /// As a broker is asked for it.
+    pub(super) fn wanted(&self) -> PartitionMove {
+        let nodes = Some(self.replicas.iter().copied().map(NodeId).collect());
+        PartitionMove { topic: self.topic.clone(), index: PartitionIndex(self.partition), nodes }
+    }
+}
+
+impl Plan {
+    pub(super) const fn of(partitions: Vec<Entry>) -> Self {
+        Self { version: version(), partitions }
+    }
+
+    /// The one in a file; `-` is stdin.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let mut bytes = Vec::new();
+        let read = if path == Path::new("-") {
+            std::io::stdin().take(BYTES_MAX).read_to_end(&mut bytes)
+        } else {
+            std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes))
+        };
+        read.map_err(|error| {
+            Failure::failed("unreadable_plan", format!("cannot read the plan {}: {error}", path.display()))
+        })?;
+        Self::parse(&bytes)
+            .map_err(|problem| Failure::usage(format!("the plan {} {problem}", path.display())).hint(FORM))
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+            return Err("is saved as UTF-16, and has to be UTF-8".to_owned());
+        }
+        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        let plan: Self =
+            serde_json::from_slice(bytes).map_err(|error| format!("cannot be understood: {error}"))?;
+        if plan.version != version() {
+            return Err(format!("has version {}, and only {} is known", plan.version, version()));
+        }
+        let mut named = BTreeSet::new();
+        if let Some(twice) =
+            plan.partitions.iter().find(|entry| !named.insert((&entry.topic, entry.partition)))
+        {
+            return Err(format!("names partition {} of {:?} twice", twice.partition, twice.topic));
+        }
+        Ok(plan)
+    }
+
+    /// In one line.
+    pub(super) fn json(&self) -> String {
+        serde_json::to_string(self).expect("a plan has text for keys")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_is_read_as_kafkas_tool_writes_it_and_as_editors_save_it() {
+        let text = r#"{"version":1,"partitions":[{"topic":"a","partition":2,"replicas":[3,1],"log_dirs":["any","any"]}]}"#;
+        let plan = Plan::of(vec![Entry::new("a", 2, &[NodeId(3), NodeId(1)])]);
+        assert_eq!(Plan::parse(format!("\u{feff}{text}\r\n").as_bytes()).as_ref(), Ok(&plan));
+        assert_eq!(Plan::parse(plan.json().as_bytes()).as_ref(), Ok(&plan));
+        let twice = Plan::of([plan.partitions.clone(), plan.partitions].concat());
+        assert_eq!(Plan::parse(twice.json().as_bytes()), Err("names partition 2 of \"a\" twice".to_owned()));
+        let without = Plan::parse(br#"{"partitions":[{"topic":"a","partition":0}]}"#).unwrap_err();
+        assert!(without.contains("missing field `replicas`"), "{without}");
+    }
+}

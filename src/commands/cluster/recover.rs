@@ -1,0 +1,230 @@
+//! `cluster recover`.
+
+use std::io::{IsTerminal, Write};
+use std::time::Duration;
+
+use clap::Args;
+use ringmain_access::internal_topics::is_internal;
+use ringmain_admin::documents::LossDocument;
+use ringmain_client::Client;
+use ringmain_wire::native::layout::{Orphan, RecoverResponse};
+use ringmain_wire::plural::counted;
+use uuid::Uuid;
+
+use super::moves::{ASKED_EVERY, list};
+use super::overrun::{is_wholly_lost, set_back};
+use crate::clock::instant;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{Failure, note};
+use crate::output::{Table, write_document, write_text};
+use crate::session::{connect, with_client};
+use crate::time::parse_duration;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain cluster recover --broker broker-1
+  ringmain cluster recover --cluster 7c0e4a52-3b1f-4d6e-9a35-0f8b2d1c6e47
+
+For a cluster that has no majority because data directories are lost for good. Start all nodes first, those with empty
+ones, and ask a node that has its data. It lists what may be lost, and goes on only with the cluster's name.")]
+pub struct RecoverArguments {
+    /// The name of the cluster, as the command shows it: accepts the loss. On a terminal it is asked for.
+    #[arg(long, value_name = "NAME", value_parser = |text: &str| Uuid::parse_str(text).map_err(|error| error.to_string()))]
+    cluster: Option<Uuid>,
+    /// How long to wait until everything has a leader again.
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_duration)]
+    wait: Duration,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// All that run: the loss is accepted for the whole cluster, and each knows only of its own copies.
+struct Nodes {
+    asked: Client,
+    others: Vec<Client>,
+}
+
+impl Nodes {
+    async fn around(asked: Client, broker: &BrokerArguments, format: Format) -> Result<Self, Failure> {
+        let told = asked.recover(None).await?;
+        if told.is_empty {
+            let words =
+                format!("node {} has an empty data directory, and knows nothing of its cluster", told.node);
+            return Err(
+                Failure::failed("node_empty", words).hint("ask a node that has its data, with --broker")
+            );
+        }
+        let mut others = Vec::new();
+        for node in told.others.iter().filter(|node| !told.away.contains(node)) {
+            let found = told.endpoints.iter().find(|found| found.node == *node);
+            let address = found.and_then(|found| Some((&found.host, found.ports.first()?)));
+            let address = address.map(|(host, port)| {
+                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+            });
+            let connected = match address {
+                Some(address) => connect(&BrokerArguments { broker: address, ..broker.clone() }).await.ok(),
+                None => None,
+            };
+            if connected.is_none() {
+                let words = format!(
+                    "node {node} cannot be asked from here: its partitions may lose records without being listed"
+                );
+                note(format, "not_asked", &words);
+            }
+            others.extend(connected);
+        }
+        Ok(Self { asked, others })
+    }
+
+    /// What all of them say together.
+    async fn loss(&self) -> Result<RecoverResponse, Failure> {
+        let mut loss = self.asked.recover(None).await?;
+        for other in &self.others {
+            let told = other.recover(None).await?;
+            if !told.is_empty && told.cluster_id == loss.cluster_id {
+                loss.has_controller &= told.has_controller;
+                loss.partitions.extend(told.partitions);
+            }
+        }
+        keep_longest(&mut loss.partitions);
+        Ok(loss)
+    }
+}
+
+/// Each partition once and in order, with the copy that reaches furthest.
+fn keep_longest(all: &mut Vec<Orphan>) {
+    all.sort_by(|one, other| (&one.topic, one.index, other.end).cmp(&(&other.topic, other.index, one.end)));
+    all.dedup_by(|one, other| (&one.topic, one.index) == (&other.topic, other.index));
+}
+
+fn is_whole(loss: &RecoverResponse) -> bool {
+    loss.has_controller && loss.partitions.is_empty()
+}
+
+/// Says what has no leader, and lets it go on if people accept that.
+pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Failure> {
+    with_client(&arguments.broker, async |client| {
+        let nodes = Nodes::around(client, &arguments.broker, format).await?;
+        let loss = nodes.loss().await?;
+        let outcome = if is_whole(&loss) {
+            Ok(false)
+        } else {
+            if format == Format::Text {
+                write_text(&costs(&loss))?;
+            }
+            recover(&nodes, &loss, arguments, format).await.map(|()| true)
+        };
+        match (format, &outcome) {
+            (Format::Json, _) => write_document(&LossDocument::new(&loss, outcome == Ok(true)))?,
+            (Format::Text, Ok(false)) => {
+                write_text("nothing to recover: there is a controller, and all partitions have a leader\n")?;
+            }
+            (Format::Text, Ok(true)) => write_text(
+                "recovered: everything has a leader again, and the other nodes are being filled\n",
+            )?,
+            (Format::Text, Err(_)) => {}
+        }
+        if outcome? { set_back(&nodes.asked, &loss, format).await } else { Ok(()) }
+    })
+}
+
+async fn recover(
+    nodes: &Nodes,
+    loss: &RecoverResponse,
+    arguments: &RecoverArguments,
+    format: Format,
+) -> Result<(), Failure> {
+    let name = Uuid::from_bytes(loss.cluster_id);
+    if !loss.away.is_empty() {
+        let words = format!(
+            "nothing is given up while nodes are away that may come back with records: {}",
+            list(&loss.away)
+        );
+        return Err(Failure::failed("nodes_away", words)
+            .hint("start them, those whose disks are lost with empty data directories"));
+    }
+    let typed = match arguments.cluster {
+        None if format == Format::Text && std::io::stdin().is_terminal() => ask_for_name()?,
+        given => given,
+    };
+    if typed != Some(name) {
+        let failure = Failure::failed(
+            "not_accepted",
+            "nothing was changed, because the name of the cluster was not given",
+        );
+        return Err(failure.hint(format!("to accept the loss, add --cluster {name}")));
+    }
+    nodes.asked.recover(Some(loss.cluster_id)).await?;
+    let (mut left, until) = (nodes.loss().await?, instant() + arguments.wait);
+    while !is_whole(&left) && instant() < until {
+        tokio::time::sleep(ASKED_EVERY).await;
+        left = nodes.loss().await?;
+    }
+    if is_whole(&left) {
+        return Ok(());
+    }
+    let lacking = if left.has_controller {
+        counted(left.partitions.len(), "partition")
+    } else {
+        "the metadata".to_owned()
+    };
+    Err(Failure::failed("not_recovered", format!("there is still no leader for {lacking}"))
+        .hint("the logs of the nodes say why"))
+}
+
+fn ask_for_name() -> Result<Option<Uuid>, Failure> {
+    write!(std::io::stderr(), "To accept that, type the name of the cluster: ")?;
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line)?;
+    Ok(line.trim().parse().ok())
+}
+
+/// What may be lost.
+fn costs(loss: &RecoverResponse) -> String {
+    let mut text = format!("cluster {}\n", Uuid::from_bytes(loss.cluster_id));
+    if !loss.emptied.is_empty() {
+        text += &format!("nodes with empty data directories: {}\n", list(&loss.emptied));
+    }
+    if !loss.has_controller {
+        text += "there is no controller: changes of topics, users and permissions that only lost disks had may be lost\n";
+    }
+    let mut table = Table::new(&["TOPIC", ">PARTITION", "COPIES", "MAY BE LOST"]);
+    let (internal, others): (Vec<&Orphan>, Vec<_>) =
+        loss.partitions.iter().partition(|orphan| is_internal(&orphan.topic));
+    for orphan @ Orphan { topic, index, nodes, end } in others.iter().chain(&internal) {
+        let lost = match end {
+            Some(end) => format!("records from offset {end} on"),
+            None if nodes.len() == 1 || is_wholly_lost(orphan, loss) => "all records".to_owned(),
+            None => "all records that no other node has".to_owned(),
+        };
+        table.row(vec![topic.clone(), index.to_string(), list(nodes), lost]);
+    }
+    if loss.partitions.is_empty() {
+        return text;
+    }
+    text += &table.render();
+    if !internal.is_empty() {
+        text += "topics that begin with __ keep the offsets of consumer groups, and transactions: their newest ones may be lost\n";
+    }
+    text + "new records get the offsets of lost ones: stop consumers first, so that their groups can be set back\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{Offset, PartitionIndex};
+
+    use super::*;
+
+    #[test]
+    fn of_several_copies_of_a_partition_the_longest_says_what_may_be_lost() {
+        let orphan = |(index, end): (u32, Option<i64>)| Orphan {
+            index: PartitionIndex(index),
+            end: end.map(Offset),
+            ..Orphan::default()
+        };
+        let mut told = [(1, None), (0, Some(3)), (1, Some(5)), (0, Some(9)), (2, None)].map(orphan).to_vec();
+        keep_longest(&mut told);
+        assert_eq!(told, [(0, Some(9)), (1, Some(5)), (2, None)].map(orphan));
+    }
+}

@@ -1,0 +1,45 @@
+//! `group delete`.
+
+use clap::Args;
+use ringmain_admin::documents::DeletedGroupsDocument;
+
+use super::unknown;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain group delete billing
+  ringmain group delete billing-test-1 billing-test-2")]
+pub struct DeleteArguments {
+    /// Their names.
+    #[arg(required = true, value_name = "GROUP")]
+    groups: Vec<String>,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Deletes groups one after the other; the first that cannot go ends it.
+pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Failure> {
+    let mut deleted = Vec::new();
+    let ended = with_client(&arguments.broker, async |client| {
+        for group in &arguments.groups {
+            if let Err(error) = client.delete_group(group).await {
+                return Err(unknown::explain(&client, group, error).await);
+            }
+            deleted.push(group.clone());
+            if format == Format::Text {
+                write_text(&format!("deleted {group}\n"))?;
+            }
+        }
+        Ok(())
+    });
+    // Also where another one could not go.
+    if format == Format::Json && !deleted.is_empty() {
+        write_document(&DeletedGroupsDocument { groups: deleted })?;
+    }
+    ended
+}

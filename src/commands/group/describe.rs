@@ -1,0 +1,120 @@
+//! `group describe`.
+
+use clap::Args;
+use ringmain_admin::consumers::{GroupStatus, Share, age, look};
+use ringmain_admin::documents::GroupDocument;
+
+use super::unknown;
+use crate::clock::now;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{Table, write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain group describe billing
+  ringmain group describe billing --format json")]
+pub struct DescribeArguments {
+    /// Its name.
+    group: String,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Prints one group.
+pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), Failure> {
+    let standing =
+        with_client(&arguments.broker, async |client| match look(&client, &arguments.group).await {
+            Ok(standing) => Ok(standing),
+            Err(error) => Err(unknown::explain(&client, &arguments.group, error).await),
+        })?;
+    match format {
+        Format::Json => write_document(&GroupDocument::new(&standing)),
+        Format::Text => write_text(&render(&standing, now().get())),
+    }
+}
+
+fn render(standing: &GroupStatus, now_ms: i64) -> String {
+    let GroupStatus { name, group, shares } = standing;
+    let lag: i64 = shares.iter().filter_map(Share::lag).sum();
+    let mut text = format!(
+        "name       {name}\nstate      {}\nconsumers  {}\nassignor   {}\nlag        {lag}\n",
+        group.state,
+        group.members.len(),
+        group.protocol.as_deref().unwrap_or("-"),
+    );
+    if !shares.is_empty() {
+        let mut table =
+            Table::new(&["TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", ">WAITING", "CONSUMER"]);
+        let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
+        for share in shares {
+            let waiting = share.waits_since.map(|since| age(now_ms - since.get()));
+            table.row(vec![
+                share.topic.clone(),
+                share.partition.to_string(),
+                number(share.committed.map(|(offset, _)| offset.get())),
+                number(share.ends.map(|ends| ends.stored_end.get())),
+                number(share.lag()),
+                waiting.unwrap_or_else(|| "-".to_owned()),
+                share.member.clone().unwrap_or_else(|| "-".to_owned()),
+            ]);
+        }
+        text = format!("{text}\n{}", table.render());
+    }
+    if !group.members.is_empty() {
+        let mut table = Table::new(&["CONSUMER", "HOST", "STEP", ">SILENT"]);
+        for member in &group.members {
+            let host = member.host.trim_start_matches('/');
+            table.row(vec![
+                member.member.clone(),
+                if host.is_empty() { "-" } else { host }.to_owned(),
+                member.step.clone(),
+                age(i64::try_from(member.silent_ms).unwrap_or(i64::MAX)),
+            ]);
+        }
+        text = format!("{text}\n{}", table.render());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_client::{GroupMemberDescription, Offset, PartitionEnds, PartitionIndex, TimestampMs};
+
+    use super::*;
+
+    #[test]
+    fn a_group_is_shown_with_its_partitions_and_consumers() {
+        let mut standing = GroupStatus { name: "billing".to_owned(), ..GroupStatus::default() };
+        standing.group.state = "Stable".to_owned();
+        standing.group.protocol = Some("range".to_owned());
+        standing.group.members = vec![GroupMemberDescription {
+            member: "app-1".to_owned(),
+            host: "/10.0.0.7".to_owned(),
+            step: "assigned".to_owned(),
+            silent_ms: 1_200,
+            ..GroupMemberDescription::default()
+        }];
+        let share = Share {
+            topic: "orders".to_owned(),
+            partition: PartitionIndex(1),
+            committed: Some((Offset(3), TimestampMs(1))),
+            ends: Some(PartitionEnds::new(Offset(0), Offset(10))),
+            member: Some("app-1".to_owned()),
+            waits_since: Some(TimestampMs(1_000)),
+        };
+        let silent = Share { topic: "quiet".to_owned(), ..Share::default() };
+        standing.shares = vec![share, silent];
+        assert_eq!(
+            render(&standing, 61_000),
+            "name       billing\nstate      Stable\nconsumers  1\nassignor   range\nlag        7\n\n\
+             TOPIC   PARTITION  COMMITTED  END  LAG  WAITING  CONSUMER\n\
+             orders          1          3   10    7     60 s  app-1\n\
+             quiet           0          -    -    -        -  -\n\n\
+             CONSUMER  HOST      STEP       SILENT\n\
+             app-1     10.0.0.7  assigned  1200 ms\n"
+        );
+    }
+}

@@ -1,0 +1,46 @@
+//! `group explain`.
+
+use clap::Args;
+use ringmain_admin::consumers::{explain, look};
+use ringmain_admin::documents::ExplanationDocument;
+
+use super::unknown;
+use crate::clock::now;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain group explain billing
+  ringmain group explain billing --format json")]
+pub struct ExplainArguments {
+    /// Its name.
+    group: String,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Says what there is to say of a group: what is so, and below it what to do.
+pub(super) fn run(arguments: &ExplainArguments, format: Format) -> Result<(), Failure> {
+    let standing =
+        with_client(&arguments.broker, async |client| match look(&client, &arguments.group).await {
+            Ok(standing) => Ok(standing),
+            Err(error) => Err(unknown::explain(&client, &arguments.group, error).await),
+        })?;
+    let findings = explain(&standing, now());
+    match format {
+        Format::Json => write_document(&ExplanationDocument::new(&standing, findings)),
+        Format::Text => {
+            let told = findings.iter().map(|finding| format!("{}\n  -> {}\n", finding.what, finding.advice));
+            write_text(&format!(
+                "{} is {}\n{}",
+                standing.name,
+                standing.group.state,
+                told.collect::<String>()
+            ))
+        }
+    }
+}

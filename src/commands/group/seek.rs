@@ -1,0 +1,84 @@
+//! `group seek`.
+
+use clap::Args;
+use ringmain_admin::consumers::{Move, Place, carry_out, plan};
+use ringmain_admin::documents::SeekDocument;
+use ringmain_client::{ClientError, GroupErrorCode};
+use ringmain_metadata::controller::PARTITIONS_MAX;
+
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::number::within;
+use crate::output::{Table, write_document, write_text};
+use crate::session::with_client;
+use crate::topic::From;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain group seek billing --to start
+  ringmain group seek billing --to @-1h --dry-run   # where it would go on
+  ringmain group seek billing --topic orders -p 3 --to 1042   # past a record
+
+Its consumers have to be stopped first. A group that does not exist begins with this, if --topic is given.")]
+pub struct SeekArguments {
+    /// Its name.
+    group: String,
+    /// Where it goes on in each partition: -N is that many records before the end; TIME is milliseconds, RFC 3339, or an age
+    /// such as -1h.
+    #[arg(long, value_name = "start|end|OFFSET|-N|@TIME", value_parser = From::parse, allow_hyphen_values = true)]
+    to: From,
+    /// Only in this topic, in partitions too that it has not read yet [default: all that it has read].
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only these partitions; may be repeated or separated by commas.
+    #[arg(short = 'p', long = "partition", value_name = "PARTITION", requires = "topic", value_delimiter = ',', value_parser = within(0..=PARTITIONS_MAX - 1))]
+    partitions: Vec<u32>,
+    /// Only say where it would go on.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Moves a group, and prints from where to where.
+pub(super) fn run(arguments: &SeekArguments, format: Format) -> Result<(), Failure> {
+    let SeekArguments { group, to, topic, partitions, dry_run, broker } = arguments;
+    let place = Place { topic: topic.clone(), partitions: partitions.clone() };
+    let moves = with_client(broker, async |client| {
+        let moves = plan(&client, group, &place, to.0).await?;
+        if moves.is_empty() {
+            let what = format!("group {group:?} has read nothing yet");
+            return Err(Failure::failed(GroupErrorCode::UnknownGroup.name(), what)
+                .hint("name a topic for it to begin with: --topic TOPIC"));
+        }
+        if !dry_run {
+            carry_out(&client, group, &moves).await.map_err(|error| refusal(group, error))?;
+        }
+        Ok(moves)
+    })?;
+    match format {
+        Format::Json => write_document(&SeekDocument::new(group, *dry_run, &moves)),
+        Format::Text => write_text(&table(&moves).render()),
+    }
+}
+
+fn refusal(group: &str, error: ClientError) -> Failure {
+    match error {
+        ClientError::Group { code: GroupErrorCode::UnknownMember, .. } => {
+            let code = GroupErrorCode::NotEmpty.name();
+            Failure::failed(code, format!("group {group:?} has consumers, which would go on where they are"))
+                .hint(format!("stop them first; ringmain group describe {group} shows them"))
+        }
+        error => error.into(),
+    }
+}
+
+fn table(moves: &[Move]) -> Table {
+    let mut table = Table::new(&["TOPIC", ">PARTITION", ">FROM", ">TO"]);
+    for Move { topic, partition, from, to } in moves {
+        let from = from.map_or("-".to_owned(), |from| from.to_string());
+        table.row(vec![topic.clone(), partition.to_string(), from, to.to_string()]);
+    }
+    table
+}

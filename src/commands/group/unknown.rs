@@ -1,0 +1,17 @@
+//! A group that does not exist: which one may be meant.
+
+use ringmain_client::{Client, ClientError, GroupErrorCode};
+
+use crate::failure::Failure;
+use crate::suggest::nearest;
+
+/// What a user is told when a request about the group `name` failed.
+pub(super) async fn explain(client: &Client, name: &str, error: ClientError) -> Failure {
+    let ClientError::Group { code: GroupErrorCode::UnknownGroup, .. } = &error else { return error.into() };
+    let failure = Failure::failed(GroupErrorCode::UnknownGroup.name(), format!("there is no group {name:?}"));
+    let known = client.list_groups("").await.unwrap_or_default();
+    match nearest(name, known.into_iter().map(|group| group.group)) {
+        Some(meant) => failure.hint(format!("did you mean {meant:?}?")),
+        None => failure.hint("see: ringmain group list"),
+    }
+}

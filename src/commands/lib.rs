@@ -1,0 +1,23 @@
+//! The commands that talk to a broker over the native client, and the parsers and output that all commands share.
+
+pub mod acl;
+pub mod clock;
+pub mod cluster;
+pub mod common;
+pub mod encryption;
+pub mod escapes;
+pub mod failure;
+pub mod group;
+pub mod login;
+pub mod number;
+pub mod output;
+pub mod password;
+pub mod plan;
+pub mod quota;
+pub mod session;
+pub mod size;
+pub mod suggest;
+pub mod time;
+pub mod topic;
+pub mod txn;
+pub mod user;

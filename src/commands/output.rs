@@ -1,0 +1,161 @@
+//! Results on stdout: documents, tables, and bytes as they appear in JSON.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde::Serialize;
+
+use super::failure::Failure;
+
+/// How soon a reader that has gone away is noticed while there is nothing to write.
+const STDOUT_LOOKED_AT_EVERY: Duration = Duration::from_millis(100);
+
+/// Standard output without the buffer of the standard library: each write is one system call.
+///
+/// # Errors
+/// When there is no standard output.
+pub(crate) fn unbuffered_stdout() -> Result<File, Failure> {
+    let duplicate = io::stdout().as_fd().try_clone_to_owned()?;
+    Ok(File::from(duplicate))
+}
+
+/// Writes text that ends in a newline.
+///
+/// # Errors
+/// When stdout takes no more.
+pub fn write_text(text: &str) -> Result<(), Failure> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(text.as_bytes())?;
+    stdout.flush()?;
+    Ok(())
+}
+
+/// Writes one JSON document as a line.
+///
+/// # Errors
+/// When stdout takes no more.
+pub fn write_document(document: &impl Serialize) -> Result<(), Failure> {
+    let mut line = serde_json::to_string(document).expect("documents have text for keys");
+    line.push('\n');
+    write_text(&line)
+}
+
+/// Columns as wide as their widest cell, two spaces apart; numbers are to be aligned by the caller's choice of `right`.
+pub struct Table {
+    right: Vec<bool>,
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    /// A table with that head; a name that begins with `>` heads a column aligned to the right.
+    pub fn new(head: &[&str]) -> Self {
+        let right = head.iter().map(|name| name.starts_with('>')).collect();
+        let names = head.iter().map(|name| name.trim_start_matches('>').to_owned()).collect();
+        Self { right, rows: vec![names] }
+    }
+
+    /// Adds a line.
+    ///
+    /// # Panics
+    /// When it has other columns than the head.
+    pub fn row(&mut self, cells: Vec<String>) {
+        assert_eq!(cells.len(), self.right.len(), "a row has as many cells as the head");
+        self.rows.push(cells);
+    }
+
+    /// The lines, without spaces at their ends.
+    pub fn render(&self) -> String {
+        let widths: Vec<usize> = (0..self.right.len())
+            .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
+            .collect();
+        let mut text = String::new();
+        for row in &self.rows {
+            let cells = row.iter().zip(&widths).zip(&self.right).map(|((cell, &width), &right)| {
+                if right { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
+            });
+            text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
+            text.push('\n');
+        }
+        text
+    }
+}
+
+/// How often a terminal is told how far something is.
+pub(crate) const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+/// Columns of a bar.
+const BAR_COLUMNS: u64 = 30;
+
+/// How much of something is done, as a bar; nothing where it is not known how much there is.
+pub(crate) fn bar(done: u64, total: Option<u64>) -> String {
+    let Some(total) = total.filter(|&total| total > 0) else { return String::new() };
+    let part = |of: u64| (u128::from(done.min(total)) * u128::from(of) / u128::from(total)) as usize;
+    let full = part(BAR_COLUMNS);
+    format!(" [{}{}] {} %", "=".repeat(full), " ".repeat(BAR_COLUMNS as usize - full), part(100))
+}
+
+/// One line on stderr that changes while something long goes on, and is gone at its end.
+#[derive(Debug)]
+pub struct Progress {
+    shown: bool,
+}
+
+impl Progress {
+    /// Shows something only where `wanted`, and where stderr is a terminal.
+    pub fn new(wanted: bool) -> Self {
+        Self { shown: wanted && io::stderr().is_terminal() }
+    }
+
+    /// Puts that line into the place of the one before.
+    pub fn show(&self, line: &str) {
+        if self.shown {
+            // Progress that cannot be shown is no reason to stop.
+            let _ = write!(io::stderr(), "\r\x1b[K{line}");
+        }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.show("");
+    }
+}
+
+/// Ends when the last reader of stdout is gone, also while there is nothing to write. A file has none to lose.
+pub(crate) async fn stdout_closed() {
+    loop {
+        tokio::time::sleep(STDOUT_LOOKED_AT_EVERY).await;
+        let stdout = io::stdout();
+        // An error of the descriptor is told whether it is asked for or not; nothing else is of interest.
+        let mut look = [PollFd::new(&stdout, PollFlags::empty())];
+        let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
+        if poll(&mut look, Some(&at_once)).is_ok() && look[0].revents().contains(PollFlags::ERR) {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bar_is_full_in_the_end_and_not_before() {
+        assert_eq!(bar(0, Some(10)), format!(" [{}] 0 %", " ".repeat(30)));
+        assert_eq!(bar(1, Some(2)), format!(" [{}{}] 50 %", "=".repeat(15), " ".repeat(15)));
+        assert!(bar(u64::MAX - 1, Some(u64::MAX)).ends_with("= ] 99 %"));
+        assert_eq!(bar(11, Some(10)), format!(" [{}] 100 %", "=".repeat(30)));
+        assert_eq!((bar(1, None), bar(0, Some(0))), (String::new(), String::new()));
+    }
+
+    #[test]
+    fn a_table_is_as_wide_as_its_widest_cells() {
+        let mut table = Table::new(&["NAME", ">PARTITIONS", "ID"]);
+        table.row(vec!["\u{e4}\u{f6}".to_owned(), "4".to_owned(), "x".to_owned()]);
+        table.row(vec!["orders".to_owned(), "12".to_owned(), "yy".to_owned()]);
+        let wanted = "NAME    PARTITIONS  ID\n\u{e4}\u{f6}               4  x\norders          12  yy\n";
+        assert_eq!(table.render(), wanted);
+    }
+}

@@ -1,0 +1,87 @@
+//! Passwords, which come from files: whoever lists processes or reads a shell's history sees what stands on the command line.
+
+use std::fs;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+
+use ring::rand::{SecureRandom, SystemRandom};
+
+use super::failure::Failure;
+
+/// Longest file with a password: whoever names another one by mistake is told so.
+const BYTES_MAX: u64 = 4_096;
+
+/// The first line of a file, or of stdin where that is `-`. A line may end as Windows has it.
+///
+/// # Errors
+/// When there is none, or the file cannot be read.
+pub(crate) fn read(path: &str) -> Result<String, Failure> {
+    let (name, contents) = if path == "-" {
+        ("stdin".to_owned(), first_line_of_stdin())
+    } else {
+        (path.to_owned(), fs::File::open(path).and_then(limited))
+    };
+    let contents = contents
+        .map_err(|error| Failure::usage(format!("the password cannot be read from {name}: {error}")))?;
+    let text = contents.strip_prefix('\u{feff}').unwrap_or(&contents);
+    match text.lines().next().filter(|line| !line.is_empty()) {
+        Some(line) => Ok(line.to_owned()),
+        None => Err(Failure::usage(format!("there is no password in the first line of {name}"))),
+    }
+}
+
+/// No byte more than that: what follows may be for somebody else.
+fn first_line_of_stdin() -> io::Result<String> {
+    let mut stdin = fs::File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let (mut line, mut byte) = (Vec::new(), [0]);
+    while stdin.read(&mut byte)? > 0 && byte != *b"\n" {
+        line.push(byte[0]);
+        if line.len() as u64 > BYTES_MAX {
+            return Err(io::Error::other(format!("its first line has more than {BYTES_MAX} bytes")));
+        }
+    }
+    String::from_utf8(line).map_err(io::Error::other)
+}
+
+fn limited(file: impl Read) -> io::Result<String> {
+    let mut text = String::new();
+    file.take(BYTES_MAX + 1).read_to_string(&mut text)?;
+    if text.len() as u64 > BYTES_MAX {
+        return Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
+    }
+    Ok(text)
+}
+
+/// Bytes that nobody can guess.
+///
+/// # Errors
+/// When the kernel gives none.
+pub(crate) fn draw<const BYTES: usize>() -> Result<[u8; BYTES], Failure> {
+    let mut bytes = [0; BYTES];
+    match SystemRandom::new().fill(&mut bytes) {
+        Ok(()) => Ok(bytes),
+        Err(_) => Err(Failure::failed("environment", "the kernel gives no random numbers")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_the_first_line_however_the_file_was_saved() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("password");
+        let read_from = |bytes: &[u8]| {
+            fs::write(&path, bytes).expect("written");
+            read(path.to_str().expect("text"))
+        };
+        for saved in ["pencil 1", "pencil 1\n", "pencil 1\r\n", "\u{feff}pencil 1\nnot this\n"] {
+            assert_eq!(read_from(saved.as_bytes()).ok().as_deref(), Some("pencil 1"), "{saved:?}");
+        }
+        for wrong in [&b""[..], b"\nsecond", b"\xff\xfe", &[b'a'; 5_000]] {
+            assert!(read_from(wrong).is_err());
+        }
+        assert!(read("/nowhere/password").is_err());
+    }
+}

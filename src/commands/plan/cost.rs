@@ -1,0 +1,326 @@
+//! `plan cost`.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use ringmain_wire::plural::counted;
+use serde::Serialize;
+
+use super::bill::{Month, Order};
+use super::capacity::LoadDocument;
+use super::load::{LoadArguments, heading, no_load};
+use super::measure::Measured;
+use super::prices::{Operations, Prices};
+use super::savings::{Bill, Outlook, Saved};
+use super::sizing::{Load, NODES_MAX};
+use super::units::{DAY, between, bytes, decimals, grouped, parse_bytes, parse_room, whole};
+use crate::common::Format;
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::number::within;
+use crate::output::{Table, write_document, write_text};
+
+/// What is longer is no price file.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain plan cost
+  ringmain plan cost --write 100MB/s --nodes 10 --prices prices.toml
+  ringmain plan cost --from-cluster --prices prices.toml
+
+Without --write or --from-cluster it prices an example, which the other flags change: 10 nodes with 20TB each, 3 controllers, 10TB of \
+egress, 50TB between zones, a billion messages a day.")]
+pub struct CostArguments {
+    /// A file with your prices; `ringmain plan prices` prints one to begin with.
+    #[arg(long, value_name = "FILE")]
+    prices: Option<PathBuf>,
+    /// The disk of each node [default: what the load needs].
+    #[arg(long, value_name = "SIZE", value_parser = parse_room)]
+    disk: Option<f64>,
+    /// IOPS that are ordered for each node [default: as the prices say].
+    #[arg(long, value_name = "N", value_parser = between(0.0, 1e7))]
+    iops: Option<f64>,
+    /// What leaves the provider's network in a month.
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    egress: Option<f64>,
+    /// What goes from zone to zone in a month [default: what the load sends].
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    cross_zone: Option<f64>,
+    /// Zones over which the nodes and clients of a load are spread [default: 3].
+    #[arg(long, value_name = "N", value_parser = within(1..=100_u32), conflicts_with = "cross_zone")]
+    zones: Option<u32>,
+    /// Machines for metadata alone, to compare with brokers that need them.
+    #[arg(long, value_name = "N", value_parser = within(0..=NODES_MAX))]
+    controllers: Option<u32>,
+    /// Messages a day, for the cost of a million.
+    #[arg(long, value_name = "N", value_parser = between(1.0, 1e15))]
+    messages: Option<f64>,
+    /// Reckon savings on this sum a month, instead of on the cluster's.
+    #[arg(long, value_name = "SUM", value_parser = between(1.0, 1e12))]
+    bill: Option<f64>,
+    #[command(flatten)]
+    load: LoadArguments,
+}
+
+/// Sums are for a month. Fields may only be added, here and below: programs read them.
+#[derive(Debug, Serialize)]
+struct CostDocument<'a> {
+    currency: &'a str,
+    /// Nobody has described a cluster.
+    is_example: bool,
+    nodes: u32,
+    controllers: u32,
+    disk_bytes: u128,
+    egress_bytes: u128,
+    cross_zone_bytes: u128,
+    messages_per_day: Option<u128>,
+    /// One for each kind of disk, the cheapest first.
+    months: Vec<Month>,
+    /// The kind of disk on whose month the savings are reckoned; null where it is a bill of its own.
+    savings_disk: Option<String>,
+    savings: Outlook,
+    /// Of the sum of `--bill`.
+    bill_per_million_messages: Option<f64>,
+    operations: [Operation; 3],
+    load: Option<LoadDocument>,
+    measured: Option<&'a Measured>,
+}
+
+#[derive(Debug, Serialize)]
+struct Operation {
+    name: &'static str,
+    before: f64,
+    after: f64,
+    /// Null where it cost nothing before.
+    reduction_percent: Option<f64>,
+}
+
+/// Prints what a month costs, and what would make it cheaper.
+pub(super) fn run(arguments: &CostArguments, format: Format) -> Result<(), Failure> {
+    let prices = arguments.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
+    let (load, measured) = arguments.load.find(format)?.unzip();
+    let measured = measured.flatten();
+    if arguments.zones.is_some() && load.is_none() {
+        return Err(no_load());
+    }
+    let document = arguments.reckon(&prices, load.as_ref(), measured.as_ref());
+    match format {
+        Format::Json => write_document(&document),
+        Format::Text => {
+            let heading = load.map(|load| heading(&load, measured.as_ref())).unwrap_or_default();
+            write_text(&(heading + &document.text()))
+        }
+    }
+}
+
+fn read_prices(path: &Path) -> Result<Prices, Failure> {
+    let mut content = Vec::new();
+    File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)).map_err(
+        |error| {
+            Failure::failed(
+                "prices_unreadable",
+                format!("cannot read the prices {}: {error}", path.display()),
+            )
+            .hint("`ringmain plan prices > FILE` writes a file to begin with")
+        },
+    )?;
+    let prices = if content.len() as u64 > FILE_BYTES_MAX {
+        Err("it is too long for a file of prices; check the path".to_owned())
+    } else {
+        Prices::parse(&content)
+    };
+    prices.map_err(|words| {
+        Failure::passed_on(EXIT_FAILED, "prices_invalid", &format!("{}: {words}", path.display()))
+    })
+}
+
+impl CostArguments {
+    fn reckon<'a>(
+        &self,
+        prices: &'a Prices,
+        load: Option<&Load>,
+        measured: Option<&'a Measured>,
+    ) -> CostDocument<'a> {
+        let usual = load.map_or(Order::EXAMPLE, |load| Order::for_load(load, self.zones.unwrap_or(3)));
+        // Records that were counted say nothing of another load.
+        let same = measured.zip(load).filter(|(measured, load)| {
+            whole(load.write / measured.compression.unwrap_or(load.compression))
+                == measured.sent_bytes_per_second
+        });
+        let seen = same.and_then(|(measured, _)| measured.records_per_second).map(|records| records * DAY);
+        let order = Order {
+            nodes: self.load.nodes.unwrap_or(usual.nodes),
+            controllers: self.controllers.unwrap_or(usual.controllers),
+            disk_bytes: self.disk.unwrap_or(usual.disk_bytes),
+            iops: self.iops,
+            egress_bytes: self.egress.unwrap_or(usual.egress_bytes),
+            cross_zone_bytes: self.cross_zone.unwrap_or(usual.cross_zone_bytes),
+            messages_a_day: self.messages.or(seen).or(usual.messages_a_day),
+        };
+        let is_example = order == Order::EXAMPLE;
+        let months = order.months(prices);
+        let total = self.bill.or(is_example.then_some(Bill::EXAMPLE_TOTAL));
+        let cheapest = months.first().expect("prices have a kind of disk");
+        let bill = total.map_or_else(|| Bill::of(cheapest), |total| Bill::divided(total, &prices.bill));
+        CostDocument {
+            currency: &prices.currency,
+            is_example,
+            nodes: order.nodes,
+            controllers: order.controllers,
+            disk_bytes: whole(order.disk_bytes),
+            egress_bytes: whole(order.egress_bytes),
+            cross_zone_bytes: whole(order.cross_zone_bytes),
+            messages_per_day: order.messages_a_day.map(whole),
+            savings_disk: total.is_none().then(|| cheapest.disk.clone()),
+            months,
+            savings: Outlook::new(bill, &prices.savings, load.map_or(1.0, |load| load.compression)),
+            bill_per_million_messages: self.bill.and_then(|total| order.per_million_messages(total)),
+            operations: operations(&prices.operations),
+            load: load.map(LoadDocument::new),
+            measured,
+        }
+    }
+}
+
+fn operations(prices: &Operations) -> [Operation; 3] {
+    let all = [
+        ("store a GB for a month", prices.storage_gb_month, prices.storage_gb_month_after),
+        ("produce a million", prices.produce_million, prices.produce_million_after),
+        ("consume a million", prices.consume_million, prices.consume_million_after),
+    ];
+    all.map(|(name, before, after)| {
+        let reduction_percent = (before > 0.0).then(|| ((1.0 - after / before) * 100.0).round());
+        Operation { name, before, after, reduction_percent }
+    })
+}
+
+/// The price of one unit, with more places where it is small.
+fn unit_price(price: f64) -> String {
+    if price < 0.1 { decimals(price, 4) } else { format!("{price:.2}") }
+}
+
+impl CostDocument<'_> {
+    fn text(&self) -> String {
+        let example = if self.is_example {
+            "an example; --write or --from-cluster price your own load\n\n"
+        } else {
+            ""
+        };
+        format!("{example}{}\n{}\n{}", self.months_text(), self.savings_text(), self.operations_text())
+    }
+
+    fn months_text(&self) -> String {
+        let mut head = vec![format!("{} A MONTH", self.currency.trim_start_matches('>'))];
+        head.extend(self.months.iter().map(|month| format!(">{}", month.disk)));
+        let mut table = Table::new(&head.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut row = |name: String, cell: fn(&Month) -> String| {
+            table.row([name].into_iter().chain(self.months.iter().map(cell)).collect());
+        };
+        let each_node = self.months.first().map_or(0.0, |month| month.each_node);
+        let size = |amount: u128| bytes(amount as f64);
+        row(format!("{} at {}", counted(self.nodes, "node"), grouped(each_node)), |month| {
+            grouped(month.nodes)
+        });
+        row(format!("disks of {}", size(self.disk_bytes)), |month| grouped(month.storage));
+        row("IOPS".to_owned(), |month| grouped(month.iops));
+        row("  for each node".to_owned(), |month| grouped(month.iops_each_node));
+        row(format!("egress, {}", size(self.egress_bytes)), |month| grouped(month.egress));
+        row(format!("between zones, {}", size(self.cross_zone_bytes)), |month| grouped(month.cross_zone));
+        if self.controllers > 0 {
+            row(counted(self.controllers, "controller"), |month| grouped(month.controllers));
+        }
+        row("total".to_owned(), |month| grouped(month.total));
+        if self.controllers > 0 {
+            row("  Ringmain needs no controllers".to_owned(), |month| {
+                grouped(month.total_without_controllers)
+            });
+        }
+        if self.messages_per_day.is_some_and(|messages| messages > 0) {
+            row("a million messages".to_owned(), |month| {
+                month.per_million_messages.map(unit_price).unwrap_or_default()
+            });
+        }
+        table.render()
+    }
+
+    fn savings_text(&self) -> String {
+        let Outlook { bill, target, measures, phases, saved, left } = &self.savings;
+        let mut table = Table::new(&["SAVED A MONTH", ">ALONE", ">STACKED", ">THIS VERSION"]);
+        let mut row = |name: String, saved: &Saved, is_there: bool| {
+            let now = if is_there { grouped(saved.this_version) } else { "not in this version".to_owned() };
+            table.row(vec![name, grouped(saved.alone), grouped(saved.stacked), now]);
+        };
+        for (number, phase) in (1..).zip(phases) {
+            row(format!("phase {number}"), phase, true);
+            for measure in measures.iter().filter(|measure| measure.phase == number) {
+                row(format!("  {}", measure.name), &measure.saved, measure.in_this_version);
+            }
+        }
+        row("all phases".to_owned(), saved, true);
+        row("left to pay".to_owned(), left, true);
+        let million =
+            self.bill_per_million_messages.map(|price| format!("; {} a million messages", unit_price(price)));
+        format!(
+            "savings on {} of {} (storage {}, compute {}, network {}){}\n\n{}\n\
+             the target of {} is {} in this version; ALONE counts the same bytes several times\n",
+            self.savings_disk
+                .as_ref()
+                .map_or_else(|| "a bill".to_owned(), |disk| format!("the {disk} total")),
+            grouped(bill.total),
+            grouped(bill.storage),
+            grouped(bill.compute),
+            grouped(bill.network),
+            million.unwrap_or_default(),
+            table.render(),
+            grouped(*target),
+            if left.this_version <= *target { "met" } else { "not met" },
+        )
+    }
+
+    fn operations_text(&self) -> String {
+        let mut table = Table::new(&["AS THE PRICES SAY", ">BEFORE", ">AFTER", ">LESS"]);
+        for Operation { name, before, after, reduction_percent } in &self.operations {
+            let less = reduction_percent.map_or_else(|| "-".to_owned(), |percent| format!("{percent} %"));
+            table.row(vec![(*name).to_owned(), unit_price(*before), unit_price(*after), less]);
+        }
+        table.render()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::plan::sizing::tests::EXAMPLE;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        cost: CostArguments,
+    }
+
+    fn text(line: &str, load: Option<&Load>) -> String {
+        let line = Line::try_parse_from(["cost"].into_iter().chain(line.split_whitespace())).unwrap();
+        line.cost.reckon(&Prices::built_in(), load, None).text()
+    }
+
+    #[test]
+    fn the_manual_shows_what_is_printed() {
+        let printed = text("", None);
+        assert!(include_str!("../../../docs/planning.md").contains(&printed), "{printed}");
+    }
+
+    #[test]
+    fn savings_are_on_the_bill_that_is_given_or_on_the_cheapest_month() {
+        assert!(text("--bill 40000", None).contains("network 4,000); 1.33 a million messages\n"));
+        let printed = text("", Some(&EXAMPLE));
+        assert!(
+            printed.contains("the gp3 total of 39,370 (storage 20,188, compute 3,630, network 15,552)"),
+            "{printed}"
+        );
+    }
+}

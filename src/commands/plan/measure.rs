@@ -1,0 +1,287 @@
+//! `--from-cluster`: asks every node twice, and reads a few records to learn how well they are compressed.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ringmain_access::internal_topics::is_internal;
+use ringmain_client::{
+    Client, ClientError, ConsumerConfig, ErrorCode, Fetched, PartitionEnds, Record, Security, Start,
+};
+use ringmain_metadata::config::SettingsInForce;
+use ringmain_wire::ids::{NodeId, PartitionId, TopicId};
+use serde::Serialize;
+
+use super::forecast::{DiskOutlook, Look, Topic, Traffic, Watched};
+use super::units::{hundredths, whole};
+use crate::clock::instant;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{Failure, note};
+use crate::output::Progress;
+use crate::session::{ANSWERS_WITHIN, TIMEOUT_DEFAULT, connect_to, if_known, with_connected};
+
+/// The busiest so many topics have their newest records read, and so many of them.
+const SAMPLED_TOPICS_MAX: usize = 8;
+const SAMPLED_RECORDS_MAX: u64 = 100;
+
+type Ends = BTreeMap<PartitionId, PartitionEnds>;
+/// Why nodes could not be measured.
+type Reasons = BTreeMap<NodeId, String>;
+
+/// What a cluster does now; null for what could not be learnt. Fields may only be added: programs read them.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Measured {
+    pub(super) seconds: f64,
+    pub(super) nodes: u32,
+    /// From producers, as they compress it.
+    pub(super) sent_bytes_per_second: u128,
+    pub(super) records_per_second: Option<f64>,
+    pub(super) compression: Option<f64>,
+    pub(super) replication_factor: Option<f64>,
+    pub(super) retention_seconds: Option<f64>,
+    /// Topics that are written to, and that retention does not limit.
+    pub(super) unlimited_topics: Vec<String>,
+    pub(super) partitions: u64,
+    /// Those that have members.
+    pub(super) groups: Option<u32>,
+    /// Of the largest group.
+    pub(super) consumers: Option<u32>,
+    /// Of the node whose logs may take most.
+    pub(super) shards: u32,
+    pub(super) log_bytes: u64,
+    pub(super) disks: Vec<DiskOutlook>,
+}
+
+/// Watches a cluster for that long. Topics without a limit count as if they kept their records for `unlimited_seconds`.
+///
+/// # Errors
+/// When the broker that was named does not tell.
+pub(super) fn measure(
+    broker: &BrokerArguments,
+    length: Duration,
+    unlimited_seconds: f64,
+    format: Format,
+) -> Result<Measured, Failure> {
+    // Once for all nodes: a password may come from stdin.
+    let security = broker.security()?;
+    let connecting = connect_to(&broker.broker, security.clone(), broker.timeout.unwrap_or(TIMEOUT_DEFAULT));
+    with_connected(connecting, async |client| {
+        let cluster = client.describe_cluster().await?;
+        let mut reasons = Reasons::new();
+        let timeout = broker.timeout.unwrap_or(ANSWERS_WITHIN);
+        let others = connect_others(&client, &security, timeout, &mut reasons).await?;
+        let topics = describe_topics(&client).await?;
+        let progress = Progress::new(format == Format::Text);
+        progress.show(&format!("measuring for {length:?}"));
+        let first_ends = ends(&client).await;
+        let watched = watch(&client, &others, length, &mut reasons).await?;
+        let last_ends = ends(&client).await;
+        drop(progress);
+        if watched.is_empty() {
+            let words = "no node answered both times: one was restarted, or has gone away";
+            return Err(Failure::failed("not_measured", words).hint("try again"));
+        }
+        for member in &cluster.nodes {
+            if !watched.iter().any(|node| node.node == member.node.get()) {
+                let why =
+                    reasons.get(&member.node).map_or("its address for clients is not known", String::as_str);
+                let words = format!(
+                    "node {} could not be measured, and counts as the mean of the others: {why}",
+                    member.node
+                );
+                note(format, "not_asked", &words);
+            }
+        }
+        let nodes = cluster.nodes.len().max(watched.len()) as u32;
+        let traffic = Traffic::of(&watched, &topics, nodes, unlimited_seconds);
+        let compression = match &last_ends {
+            Some((_, ends)) => compression(&client, &topics, &traffic, (&watched, nodes), ends).await,
+            None => None,
+        };
+        let members: Option<Vec<u32>> = briefly(client.list_groups(""))
+            .await
+            .map(|groups| groups.iter().map(|group| group.members).filter(|&members| members > 0).collect());
+        let largest = watched.iter().map(|node| (node.after.log_bytes_max, node.after.shards.max(1))).max();
+        let (logs_bytes, shards) = largest.unwrap_or((0, 1));
+        Ok(Measured {
+            seconds: length.as_secs_f64(),
+            nodes,
+            sent_bytes_per_second: whole(traffic.sent),
+            records_per_second: first_ends
+                .zip(last_ends)
+                .map(|(first, last)| records_per_second(&first, &last)),
+            compression,
+            replication_factor: traffic.replication_factor,
+            retention_seconds: traffic.retention_seconds,
+            unlimited_topics: traffic.unlimited,
+            partitions: topics.values().map(|topic| u64::from(topic.partitions)).sum(),
+            groups: members.as_ref().map(|members| members.len() as u32),
+            consumers: members.and_then(|members| members.into_iter().max()),
+            shards,
+            log_bytes: logs_bytes / u64::from(shards),
+            disks: watched.iter().map(|node| node.outlook(&topics, nodes)).collect(),
+        })
+    })
+}
+
+/// What a plan can do without, and does not wait long for.
+async fn briefly<T>(asking: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
+    tokio::time::timeout(ANSWERS_WITHIN, asking).await.ok()?.ok()
+}
+
+/// A client for each other node that can be reached from here.
+async fn connect_others(
+    client: &Client,
+    security: &Security,
+    timeout: Duration,
+    reasons: &mut Reasons,
+) -> Result<Vec<(NodeId, Client)>, Failure> {
+    let mut others = Vec::new();
+    for (node, endpoint) in if_known(client.other_nodes().await)?.unwrap_or_default() {
+        match connect_to(&endpoint.to_string(), security.clone(), timeout).await {
+            Ok(other) => others.push((node, other)),
+            Err(failure) => drop(reasons.insert(node, failure.words())),
+        }
+    }
+    Ok(others)
+}
+
+async fn describe_topics(client: &Client) -> Result<BTreeMap<TopicId, Topic>, Failure> {
+    let mut topics = BTreeMap::new();
+    for listed in client.list_topics(false).await? {
+        let found = match client.describe_topic(&listed.name).await {
+            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => continue,
+            found => found?,
+        };
+        let configs = found.configs.into_iter().map(|entry| (entry.key, entry.value));
+        let limits = SettingsInForce::of(&configs.collect()).limits();
+        let topic = Topic {
+            name: found.name,
+            partitions: listed.partitions,
+            replication_factor: found.replication_factor,
+            retention_seconds: limits.retention_ms.map(|ms| ms as f64 / 1e3),
+            retention_bytes: limits.retention_bytes.map(|bytes| bytes as f64),
+            segment_bytes: limits.segment_bytes as f64,
+            segment_seconds: limits.segment_ms as f64 / 1e3,
+            is_compacted: limits.compaction.is_some(),
+        };
+        topics.insert(found.id, topic);
+    }
+    Ok(topics)
+}
+
+/// The nodes that answered twice without a restart between, by number.
+async fn watch(
+    asked: &Client,
+    others: &[(NodeId, Client)],
+    length: Duration,
+    reasons: &mut Reasons,
+) -> Result<Vec<Watched>, Failure> {
+    let mut first = look_at_all(asked, others, reasons).await?;
+    tokio::time::sleep(length).await;
+    let last = look_at_all(asked, others, reasons).await?;
+    let both = last.into_iter().filter_map(|(node, (at, after))| {
+        let (since, before) = first.remove(&node)?;
+        let seconds = at.duration_since(since).as_secs_f64();
+        if after.appended_bytes < before.appended_bytes {
+            reasons.insert(node, "it was restarted meanwhile".to_owned());
+            return None;
+        }
+        Some(Watched { node: node.get(), seconds, before, after })
+    });
+    Ok(both.collect())
+}
+
+async fn look_at_all(
+    asked: &Client,
+    others: &[(NodeId, Client)],
+    reasons: &mut Reasons,
+) -> Result<BTreeMap<NodeId, (Instant, Look)>, Failure> {
+    let mut looks = BTreeMap::from([look(asked).await?]);
+    for (node, other) in others {
+        match look(other).await {
+            Ok(found) => looks.extend([found]),
+            Err(error) => drop(reasons.insert(*node, Failure::from(error).words())),
+        }
+    }
+    Ok(looks)
+}
+
+async fn look(client: &Client) -> Result<(NodeId, (Instant, Look)), ClientError> {
+    let (stats, sizes) = (client.stats().await?, client.topic_sizes().await?);
+    let sum = |name: &str| -> u64 {
+        let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+        counters.filter(|counter| counter.name == name).map(|counter| counter.value).sum()
+    };
+    let look = Look {
+        appended_bytes: sum("batch_bytes_appended_total"),
+        topic_bytes: sizes.iter().map(|size| (size.id, size.bytes)).collect(),
+        shards: stats.shards.len() as u32,
+        log_bytes: sum("log_bytes"),
+        log_bytes_max: sum("log_bytes_max"),
+        disk: Some((sum("disk_bytes"), sum("disk_free_bytes"))).filter(|&(size, _)| size > 0),
+    };
+    Ok((stats.node, (instant(), look)))
+}
+
+/// Where the partitions of users' topics end, and when that was so.
+async fn ends(client: &Client) -> Option<(Instant, Ends)> {
+    let mut topics = briefly(client.known_topics()).await?;
+    topics.retain(|topic| !is_internal(&topic.name));
+    let ends = briefly(client.ends(&topics)).await?;
+    Some((instant(), ends))
+}
+
+fn records_per_second((since, first): &(Instant, Ends), (at, last): &(Instant, Ends)) -> f64 {
+    let gain = |(id, ends): (&PartitionId, &PartitionEnds)| {
+        Some((ends.stored_end.get() - first.get(id)?.stored_end.get()).max(0))
+    };
+    let records: i64 = last.iter().filter_map(gain).sum();
+    hundredths(records as f64 / at.duration_since(*since).as_secs_f64())
+}
+
+/// Bytes of records for each byte that is stored, as the mean of the busiest topics that may be read.
+async fn compression(
+    client: &Client,
+    topics: &BTreeMap<TopicId, Topic>,
+    traffic: &Traffic,
+    (watched, nodes): (&[Watched], u32),
+    ends: &Ends,
+) -> Option<f64> {
+    // The offsets of a compacted topic do not say how many records it has.
+    let mut busiest: Vec<_> = traffic.topics.iter().filter(|(id, _)| !topics[id].is_compacted).collect();
+    busiest.sort_by(|one, other| other.1.total_cmp(one.1));
+    let (mut plain, mut stored) = (0.0, 0.0);
+    for (id, rate) in busiest.into_iter().take(SAMPLED_TOPICS_MAX) {
+        let topic = &topics[id];
+        let held = ends.iter().filter(|(partition, _)| partition.topic == *id);
+        let held: Vec<_> = held
+            .map(|(partition, ends)| (ends.stored_end.get() - ends.start.get(), partition.index))
+            .collect();
+        let records: i64 = held.iter().map(|(records, _)| records).sum();
+        let bytes: u64 = watched.iter().filter_map(|node| node.after.topic_bytes.get(id)).sum();
+        let Some(&(_, fullest)) = held.iter().max().filter(|_| records > 0 && bytes > 0) else { continue };
+        let consumer = client.consumer(ConsumerConfig::default());
+        let sample = briefly(async {
+            consumer.assign(&topic.name, fullest, Start::Tail(SAMPLED_RECORDS_MAX)).await?;
+            consumer.next().await
+        });
+        let Some(Fetched::Records { records: sample, .. }) = sample.await else { continue };
+        let plain_each = sample.iter().map(plain_bytes).sum::<usize>() as f64 / sample.len() as f64;
+        let copies = f64::from(topic.replication_factor.max(1));
+        let stored_each = bytes as f64 * f64::from(nodes) / watched.len() as f64 / copies / records as f64;
+        plain += rate / copies * plain_each / stored_each;
+        stored += rate / copies;
+    }
+    // Below 1 it tells of the headers of batches, which no producer counts.
+    (stored > 0.0).then(|| hundredths(plain / stored).max(1.0))
+}
+
+fn plain_bytes(record: &Record) -> usize {
+    let headers = record.headers.iter().flat_map(|(name, value)| [Some(name), value.as_ref()]);
+    [record.key.as_ref(), record.value.as_ref()]
+        .into_iter()
+        .chain(headers)
+        .flatten()
+        .map(|part| part.len())
+        .sum()
+}

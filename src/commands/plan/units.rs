@@ -1,0 +1,134 @@
+//! Amounts as plans read and write them: decimal units, in which disks and traffic are sold. No IO.
+
+/// Seconds of a day.
+pub(super) const DAY: f64 = 86_400.0;
+/// Bytes of a gigabyte.
+pub(super) const GB: f64 = 1e9;
+/// Bytes of a gibibyte.
+pub(super) const GIB: f64 = 1_073_741_824.0;
+
+const DECIMAL: [(&str, f64); 5] = [("PB", 1e15), ("TB", 1e12), ("GB", GB), ("MB", 1e6), ("kB", 1e3)];
+const OTHERS: [(&str, f64); 7] = [
+    ("TiB", 1024.0 * GIB),
+    ("GiB", GIB),
+    ("MiB", 1_048_576.0),
+    ("KiB", 1024.0),
+    ("KB", 1e3),
+    ("B", 1.0),
+    ("", 1.0),
+];
+
+/// Reads an amount of bytes, such as `20TB` or `1.5GiB`.
+///
+/// # Errors
+/// What it should look like.
+pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
+    bytes_of(text).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
+        "expected up to 1000PB, as a number with kB, MB, GB, TB, PB or KiB, MiB, GiB, TiB, as in 20TB"
+            .to_owned()
+    })
+}
+
+/// Reads an amount of bytes that cannot be none.
+///
+/// # Errors
+/// What it should look like.
+pub(super) fn parse_room(text: &str) -> Result<f64, String> {
+    let bytes = parse_bytes(text)?;
+    if bytes < 1e6 { Err("expected 1MB or more, with a unit, as in 20TB".to_owned()) } else { Ok(bytes) }
+}
+
+/// Reads bytes a second, such as `100MB/s`.
+///
+/// # Errors
+/// What it should look like.
+pub(super) fn parse_rate(text: &str) -> Result<f64, String> {
+    let amount = text.strip_suffix("/s").unwrap_or(text);
+    // Who leaves the unit out hardly means single bytes.
+    let rate = bytes_of(amount).filter(|rate| amount.ends_with('B') && (1.0..=1e12).contains(rate));
+    rate.ok_or_else(|| "expected bytes a second from 1B/s to 1TB/s, with a unit, as in 100MB/s".to_owned())
+}
+
+/// Reads numbers from `least` to `most`, which may have a fraction.
+pub(super) fn between(least: f64, most: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
+    move |text: &str| {
+        let number = number_of(text).filter(|number| (least..=most).contains(number));
+        number.ok_or_else(|| format!("expected a number from {least} to {most}"))
+    }
+}
+
+fn bytes_of(text: &str) -> Option<f64> {
+    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
+    let (_, unit) = DECIMAL.iter().chain(&OTHERS).find(|(name, _)| *name == &text[digits.len()..])?;
+    Some(number_of(digits.trim_end())? * unit)
+}
+
+fn number_of(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'))
+}
+
+/// Bytes in the largest decimal unit of which there is one, to a thousandth.
+pub(super) fn bytes(amount: f64) -> String {
+    match DECIMAL.into_iter().find(|&(_, unit)| amount >= unit) {
+        Some((name, unit)) => format!("{} {name}", decimals(amount / unit, 3)),
+        None => format!("{amount:.0} B"),
+    }
+}
+
+/// The same of bytes a second.
+pub(super) fn rate(amount: f64) -> String {
+    format!("{}/s", bytes(amount))
+}
+
+/// A number with so many places at most, of which there is one at least.
+pub(super) fn decimals(number: f64, places: usize) -> String {
+    format!("{number:.places$}").trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// Seconds in the unit that people would choose.
+pub(super) fn span(seconds: f64) -> String {
+    let units = [("d", DAY), ("h", 3600.0), ("min", 60.0)];
+    let (name, unit) = units.into_iter().find(|&(_, unit)| seconds >= unit).unwrap_or(("s", 1.0));
+    format!("{} {name}", decimals(seconds / unit, 1))
+}
+
+/// A whole number with commas between its thousands.
+pub(super) fn grouped(number: f64) -> String {
+    ringmain_wire::plural::grouped(whole(number))
+}
+
+/// The nearest whole number; a century of the highest rate is more than 64 bits hold.
+pub(super) fn whole(number: f64) -> u128 {
+    number.round() as u128
+}
+
+/// To a hundredth, and never a zero with a sign, which is what an empty sum gives.
+pub(super) fn hundredths(number: f64) -> f64 {
+    (number * 100.0).round() / 100.0 + 0.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_have_decimal_or_binary_units() {
+        assert_eq!(parse_rate("100MB/s"), Ok(1e8));
+        assert_eq!(parse_rate("1.5 KiB"), Ok(1536.0));
+        assert_eq!((parse_bytes("20TB"), parse_bytes("0")), (Ok(2e13), Ok(0.0)));
+        for wrong in
+            ["", "100", "MB/s", "-1MB/s", "0MB/s", "100Mb/s", "1e3MB", "NaNB", "2TB/s", "1MB/h", "\u{e4}B"]
+        {
+            assert!(parse_rate(wrong).is_err(), "{wrong:?}");
+        }
+        assert!(parse_room("20").is_err() && parse_bytes("1001PB").is_err());
+        assert!(between(1.0, 9.0)("inf").is_err() && between(1.0, 9.0)("0.5").is_err());
+    }
+
+    #[test]
+    fn amounts_are_written_without_needless_digits() {
+        assert_eq!([18.144e12, 1e7, 0.0].map(bytes), ["18.144 TB", "10 MB", "0 B"]);
+        assert_eq!([0.0, 207.0, 3630.0, 500_000.0].map(grouped), ["0", "207", "3,630", "500,000"]);
+        assert_eq!([604_800.0, 5400.0, 0.0].map(span), ["7 d", "1.5 h", "0 s"]);
+    }
+}

@@ -1,0 +1,124 @@
+//! `quota set` and `quota remove`.
+
+use clap::{ArgGroup, Args};
+use ringmain_access::quotas::{AlterQuota, Entity, Key, REQUEST_PERCENTAGE};
+use ringmain_wire::native::quotas::QuotaEntry;
+
+use super::Whom;
+use super::list::print;
+use crate::acl::BrokerForOthers;
+use crate::common::Format;
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::write_text;
+use crate::session::with_client;
+use crate::size::parse_size;
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("whom").required(true).multiple(true).args(["user", "client_id", "ip"]))]
+#[command(group = ArgGroup::new("what").required(true).multiple(true).args(["produce", "consume", "partitions", "connections", "request_percentage"]))]
+#[command(after_help = "\
+Each quota is for a second and for one node. Those that are not named stay as they are.
+
+Examples:
+  ringmain quota set --user billing --produce 10MiB --consume 20MiB
+  ringmain quota set --user '*' --produce 1MiB --partitions 5
+  ringmain quota set --user billing --client-id backfill --consume 512KiB
+  ringmain quota set --ip '*' --connections 50")]
+pub struct SetArguments {
+    #[command(flatten)]
+    whom: Whom,
+    /// Bytes that may be produced (producer_byte_rate), as in 10MiB.
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes, conflicts_with = "ip")]
+    produce: Option<f64>,
+    /// Bytes that may be consumed (consumer_byte_rate).
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes, conflicts_with = "ip")]
+    consume: Option<f64>,
+    /// Partitions that may be created or deleted (controller_mutation_rate), as in 0.5.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "ip")]
+    partitions: Option<f64>,
+    /// Connections that an address may open (connection_creation_rate).
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["user", "client_id"])]
+    connections: Option<u32>,
+    /// Kafka's quota on thread time (request_percentage). It is stored and shown, and limits nobody.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "ip")]
+    request_percentage: Option<f64>,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("whom").required(true).multiple(true).args(["user", "client_id", "ip"]))]
+#[command(after_help = "\
+Examples:
+  ringmain quota remove --user billing
+  ringmain quota remove --user '*' --produce")]
+pub struct RemoveArguments {
+    #[command(flatten)]
+    whom: Whom,
+    /// Only that for producing; without any of these, all go.
+    #[arg(long, conflicts_with = "ip")]
+    produce: bool,
+    /// Only that for consuming.
+    #[arg(long, conflicts_with = "ip")]
+    consume: bool,
+    /// Only that for creating and deleting partitions.
+    #[arg(long, conflicts_with = "ip")]
+    partitions: bool,
+    /// Only request_percentage.
+    #[arg(long, conflicts_with = "ip")]
+    request_percentage: bool,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+#[expect(clippy::cast_precision_loss, reason = "exact up to 8 PiB a second")]
+fn parse_bytes(text: &str) -> Result<f64, String> {
+    parse_size(text.strip_suffix("/s").unwrap_or(text)).map(|bytes| bytes as f64)
+}
+
+/// Sets quotas, and says which.
+pub(super) fn set(arguments: &SetArguments, format: Format) -> Result<(), Failure> {
+    let SetArguments { whom, produce, consume, partitions, connections, request_percentage, broker } =
+        arguments;
+    let values = Key::ALL.into_iter().zip([*produce, *consume, *partitions, connections.map(f64::from)]);
+    let values = values.filter(|(_, value)| value.is_some()).map(|(key, value)| (key.word(), value));
+    let values = values.chain(request_percentage.map(|value| (REQUEST_PERCENTAGE, Some(value))));
+    // Said here, before somebody has to log in for it.
+    let alter = Entity::parse(whom.parts()).and_then(|entity| AlterQuota::new(entity, values));
+    let request = alter.map_err(Failure::usage)?.request();
+    with_client(&broker.broker(), async |client| Ok(client.alter_quota(request.clone()).await?))?;
+    print(&[request], format)
+}
+
+/// Takes quotas away, and says which.
+pub(super) fn remove(arguments: &RemoveArguments, format: Format) -> Result<(), Failure> {
+    let RemoveArguments { whom, produce, consume, partitions, request_percentage, broker } = arguments;
+    let named = Key::ALL.into_iter().zip([*produce, *consume, *partitions]).filter(|(_, is_named)| *is_named);
+    let named: Vec<&str> =
+        named.map(|(key, _)| key.word()).chain(request_percentage.then_some(REQUEST_PERCENTAGE)).collect();
+    let entity = Entity::parse(whom.parts()).map_err(Failure::usage)?;
+    let removed = with_client(&broker.broker(), async |client| {
+        let subjects = entity.subjects();
+        let known = client.list_quotas().await?.quotas.into_iter().filter(|known| known.entity == subjects);
+        let limits = known.flat_map(|known| known.limits);
+        let limits = limits.filter(|limit| named.is_empty() || named.contains(&limit.key.as_str())).collect();
+        let removed = QuotaEntry { entity: subjects.clone(), limits };
+        if removed.limits.is_empty() {
+            let words = format!("{entity} has no such quota");
+            return Err(
+                Failure::passed_on(EXIT_FAILED, "unknown_quota", &words).hint("see `ringmain quota list`")
+            );
+        }
+        let mut request = removed.clone();
+        request.limits.iter_mut().for_each(|limit| limit.rate_bits = None);
+        client.alter_quota(request).await?;
+        Ok(removed)
+    })?;
+    match format {
+        Format::Json => print(&[removed], format),
+        Format::Text => {
+            let keys: Vec<&str> = removed.limits.iter().map(|limit| limit.key.as_str()).collect();
+            write_text(&format!("removed of {entity}: {}\n", keys.join(", ")))
+        }
+    }
+}

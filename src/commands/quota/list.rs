@@ -1,0 +1,75 @@
+//! `quota list`.
+
+use clap::Args;
+use ringmain_access::quotas::Entity;
+use ringmain_admin::documents::{QuotaDocument, QuotasDocument};
+use ringmain_wire::native::quotas::QuotaEntry;
+
+use super::Whom;
+use crate::acl::BrokerForOthers;
+use crate::common::Format;
+use crate::failure::Failure;
+use crate::output::{Table, write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain quota list
+  ringmain quota list --user billing --format json")]
+pub struct ListArguments {
+    #[command(flatten)]
+    whom: Whom,
+    #[command(flatten)]
+    broker: BrokerForOthers,
+}
+
+/// Prints all quotas, or those that name somebody.
+pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
+    let wanted = match arguments.whom.parts().next() {
+        Some(_) => Entity::parse(arguments.whom.parts()).map_err(Failure::usage)?.subjects(),
+        None => Vec::new(),
+    };
+    let mut told = with_client(&arguments.broker.broker(), async |client| Ok(client.list_quotas().await?))?;
+    told.quotas.retain(|quota| wanted.iter().all(|part| quota.entity.contains(part)));
+    print(&told.quotas, format)
+}
+
+pub(super) fn print(quotas: &[QuotaEntry], format: Format) -> Result<(), Failure> {
+    let document = QuotasDocument::new(quotas);
+    match format {
+        Format::Json => write_document(&document),
+        Format::Text => write_text(&table(&document.quotas).render()),
+    }
+}
+
+fn table(quotas: &[QuotaDocument]) -> Table {
+    let mut head = vec!["USER", "CLIENT-ID", "IP", "PRODUCE/S", "CONSUME/S", "PARTITIONS/S", "CONNECTIONS/S"];
+    head.extend(
+        quotas.iter().any(|quota| quota.request_percentage.is_some()).then_some("REQUEST-PERCENTAGE"),
+    );
+    let mut table = Table::new(&head);
+    for quota in quotas {
+        let cells = [
+            quota.user.clone(),
+            quota.client_id.clone(),
+            quota.ip.clone(),
+            quota.producer_byte_rate.map(size),
+            quota.consumer_byte_rate.map(size),
+            quota.controller_mutation_rate.map(|rate| rate.to_string()),
+            quota.connection_creation_rate.map(|rate| rate.to_string()),
+            quota.request_percentage.map(|percentage| format!("{percentage} (not enforced)")),
+        ];
+        table.row(
+            cells.into_iter().take(head.len()).map(|cell| cell.unwrap_or_else(|| "-".to_owned())).collect(),
+        );
+    }
+    table
+}
+
+/// As `quota set` takes it, and exact.
+fn size(bytes: u64) -> String {
+    let unit =
+        [("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter().find(|&(_, bits)| bytes.trailing_zeros() >= bits);
+    unit.map_or_else(|| bytes.to_string(), |(unit, bits)| format!("{}{unit}", bytes >> bits))
+}

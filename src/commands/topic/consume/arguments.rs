@@ -1,0 +1,92 @@
+//! The arguments of `topic consume`.
+
+use clap::Args;
+use ringmain_client::Start;
+use ringmain_metadata::controller::PARTITIONS_MAX;
+
+use super::position::{From, To};
+use super::template::Template;
+use crate::common::BrokerArguments;
+use crate::failure::Failure;
+use crate::number::{parse_number, within};
+
+/// Unlike an answer, a record may be long in coming.
+const TIMEOUT_HELP: &str = "\
+     How long to wait for an answer and for the next record, in seconds or with a unit (500ms, 2m) \
+     [default: 30, but without -e or --to the next record is waited for as long as it takes]";
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain topic consume orders                 # all, then more until Ctrl-C
+  ringmain topic consume orders -e              # what is there now
+  ringmain topic consume orders --from -10 -e   # the last 10 of each partition
+  ringmain topic consume orders --from @-1h -f '%T %p/%o %k: %v\\n'
+  ringmain topic consume orders -n 1 --format json
+  ringmain topic consume orders --group billing  # a share of it
+
+Template: %t topic, %p partition, %o offset, %k key, %v or %s value, %T timestamp in milliseconds, %h headers, \
+%K and %S lengths of key and value (-1: null), %% percent; \\n \\t \\r \\\\ \\xNN")]
+#[command(mut_arg("timeout", |timeout| timeout.help(TIMEOUT_HELP)))]
+pub struct ConsumeArguments {
+    /// The topic.
+    pub(super) topic: String,
+    /// Only these partitions; may be repeated or separated by commas [default: all].
+    #[arg(short = 'p', long = "partition", value_name = "PARTITION", value_delimiter = ',', value_parser = within(0..=PARTITIONS_MAX - 1))]
+    pub(super) partitions: Vec<u32>,
+    /// Where to begin in each partition: -N is that many before the end; TIME is milliseconds, seconds as in 1700000000s,
+    /// RFC 3339, or an age such as -1h.
+    #[arg(
+        long,
+        value_name = "start|end|OFFSET|-N|@TIME",
+        default_value = "start",
+        value_parser = From::parse,
+        allow_hyphen_values = true
+    )]
+    pub(super) from: From,
+    /// Where to stop in each partition, before that record; end is the end as it is at the start.
+    #[arg(long, value_name = "end|OFFSET|@TIME", value_parser = To::parse)]
+    to: Option<To>,
+    /// Stop at the end as it is at the start: --to end.
+    #[arg(short = 'e', conflicts_with = "to")]
+    until_end: bool,
+    /// Stop after so many records.
+    #[arg(short = 'n', long, value_name = "N", value_parser = parse_number::<u64>)]
+    pub(super) count: Option<u64>,
+    /// Read as a consumer of this group: each record goes to one of them, and what was printed is committed. --from then says
+    /// where a group begins that has committed nothing.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partitions", "to"])]
+    pub(super) group: Option<String>,
+    /// How each record is printed, nothing appended [default: the value and a newline].
+    #[arg(short = 'f', long, value_name = "TEMPLATE", value_parser = Template::parse, allow_hyphen_values = true)]
+    pub(super) template: Option<Template>,
+    #[command(flatten)]
+    pub(super) broker: BrokerArguments,
+}
+
+impl ConsumeArguments {
+    /// # Errors
+    /// When the end that is asked for stands before the beginning.
+    pub(super) fn check_range(&self) -> Result<(), Failure> {
+        let is_reversed = match (self.from.0, self.to()) {
+            (Start::Offset(from), Some(To::Offset(to))) => from > to,
+            (Start::Time(from), Some(To::Time(to))) => from > to,
+            _ => false,
+        };
+        if is_reversed {
+            Err(Failure::usage("--to lies before --from: there is nothing between them"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether to stop at the end as it is at the start.
+    pub(super) const fn until_end(&self) -> bool {
+        self.until_end
+    }
+
+    /// Where to stop.
+    pub(super) fn to(&self) -> Option<To> {
+        if self.until_end { Some(To::End) } else { self.to }
+    }
+}

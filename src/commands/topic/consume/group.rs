@@ -1,0 +1,222 @@
+//! `topic consume --group`: records as one of the group's consumers. What was printed is committed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use ringmain_client::{
+    Client, ClientError, ErrorCode, GroupConfig, GroupConsumer, Offset, PartitionIndex, RebalanceKind, Start,
+};
+use ringmain_wire::plural::{agreeing, counted};
+use tokio::time::timeout;
+
+use super::ConsumeArguments;
+use super::printer::{Form, Printer};
+use crate::clock::instant;
+use crate::common::Format;
+use crate::failure::{Failure, note};
+use crate::output::stdout_closed;
+use crate::session::{Interrupts, TIMEOUT_DEFAULT, telling_of_silence, with_client};
+use crate::topic::unknown::explain;
+
+/// How often it is looked whether everything is read that was there.
+const LOOKED_AT_EVERY: Duration = Duration::from_millis(200);
+/// A group gives its consumers their partitions within some seconds, unless something holds it up.
+const ASSIGNED_WITHIN: Duration = Duration::from_secs(10);
+/// How long an interrupted command waits for the group to take what was printed.
+const INTERRUPTED_AT_MOST: Duration = Duration::from_secs(5);
+
+/// Prints what the group gives this consumer, until the end that was asked for, or an interrupt.
+pub(super) fn run(
+    arguments: &ConsumeArguments,
+    group: &str,
+    form: Form,
+    format: Format,
+) -> Result<(), Failure> {
+    with_client(&arguments.broker, async |client| {
+        Interrupts::end_in_time()?;
+        let mut interrupts = Interrupts::listen()?;
+        let mut printer = Printer::new(form)?;
+        let ends = match arguments.until_end() {
+            true => Some(ends(&client, &arguments.topic).await?),
+            false => None,
+        };
+        let is_assigned = Arc::new(AtomicBool::new(false));
+        let told = Arc::clone(&is_assigned);
+        let config = GroupConfig::default().client_name("ringmain-cli").start(arguments.from.0).on_rebalance(
+            move |rebalance| {
+                told.store(rebalance.kind() == RebalanceKind::Assigned, Ordering::Release);
+                let count = rebalance.partitions().len();
+                let words = match rebalance.kind() {
+                    RebalanceKind::Assigned => {
+                        format!("this consumer has {} now", counted(count, "partition"))
+                    }
+                    _ => {
+                        let go = agreeing(count, "goes", "go");
+                        format!("{} {go} back to the group", counted(count, "partition"))
+                    }
+                };
+                note(format, "rebalance", &words);
+            },
+        );
+        let member = client.subscribe(group, &[&arguments.topic], config).await;
+        let mut member = match member {
+            Ok(member) => member,
+            Err(error) => return Err(explain(&client, &arguments.topic, error).await),
+        };
+        let given = arguments.broker.timeout;
+        let reading = Reading {
+            group,
+            format,
+            is_assigned,
+            ends,
+            remaining: arguments.count.unwrap_or(u64::MAX),
+            topic: &arguments.topic,
+            record_timeout: given.or(arguments.until_end().then_some(TIMEOUT_DEFAULT)),
+        };
+        let mut left_within = given.unwrap_or(TIMEOUT_DEFAULT);
+        let ended = tokio::select! {
+            biased;
+            () = interrupts.next() => {
+                left_within = left_within.min(INTERRUPTED_AT_MOST);
+                Ok(())
+            }
+            ended = telling_of_silence(&client, format, reading.print_all(&mut member, &mut printer)) => ended,
+        };
+        // What is not printed is not done: others get it again.
+        let ended = ended.and(printer.flush());
+        let is_done = ended.is_ok();
+        let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
+        let untaken =
+            || ClientError::TimedOut { waited_for: "the group to commit what was printed".to_owned() };
+        let left = tokio::select! {
+            biased;
+            left = timeout(left_within, leave) => left.unwrap_or_else(|_| Err(untaken())),
+            () = interrupts.next() => Err(untaken()),
+        };
+        ended.and(left.map_err(Failure::from))
+    })
+}
+
+struct Reading<'a> {
+    group: &'a str,
+    format: Format,
+    /// The group has given this consumer its share.
+    is_assigned: Arc<AtomicBool>,
+    /// Where partitions ended at the start, if nothing behind that is wanted.
+    ends: Option<BTreeMap<PartitionIndex, Offset>>,
+    remaining: u64,
+    topic: &'a str,
+    /// How long a record may be waited for.
+    record_timeout: Option<Duration>,
+}
+
+impl Reading<'_> {
+    async fn print_all(mut self, member: &mut GroupConsumer, printer: &mut Printer) -> Result<(), Failure> {
+        // From the first share on: until then others may be waited for.
+        let mut waits_since: Option<Instant> = None;
+        let mut outside = Outside::default();
+        while self.remaining > 0 && !self.is_done(member) {
+            let record = tokio::select! {
+                biased;
+                record = timeout(LOOKED_AT_EVERY, member.next_record()) => record,
+                () = stdout_closed() => return Err(Failure::StdoutClosed),
+            };
+            // Nothing for a while: perhaps because there is nothing more.
+            let Ok(record) = record else {
+                let is_assigned = self.is_assigned.load(Ordering::Acquire);
+                if outside.is_due(is_assigned, instant()) {
+                    let group = self.group;
+                    let words = format!(
+                        "the group has given this consumer no partitions yet: `ringmain group explain {group}` says whom it waits for, \
+                         `ringmain txn list --open` whether a transaction has its offsets, and `ringmain cluster health` whether nodes are \
+                         missing"
+                    );
+                    note(self.format, "group_waits", &words);
+                }
+                if waits_since.is_none() && is_assigned {
+                    waits_since = Some(instant());
+                }
+                let waited = waits_since.map(|since| since.elapsed());
+                if waited
+                    .zip(self.record_timeout)
+                    .is_some_and(|(waited, record_timeout)| waited >= record_timeout)
+                {
+                    let waited_for = format!("a record of topic {:?}", self.topic);
+                    return Err(ClientError::TimedOut { waited_for }.into());
+                }
+                continue;
+            };
+            printer.print(&record?)?;
+            // It counts as done when the next one is asked for.
+            printer.flush()?;
+            self.remaining -= 1;
+            waits_since = Some(instant());
+        }
+        Ok(())
+    }
+
+    /// Whether all that was there at the start is read, of what this consumer has.
+    fn is_done(&self, member: &GroupConsumer) -> bool {
+        let Some(ends) = &self.ends else { return false };
+        let is_read = |(topic, partition): &(Arc<str>, PartitionIndex)| {
+            let end = ends.get(partition).copied().unwrap_or(Offset::ZERO);
+            member.position(topic, *partition).is_some_and(|position| position.offset >= end)
+        };
+        self.is_assigned.load(Ordering::Acquire)
+            && member.pending_assignment().is_empty()
+            && member.assignment().iter().all(is_read)
+    }
+}
+
+/// Since when the group has given this consumer nothing.
+#[derive(Default)]
+struct Outside {
+    since: Option<Instant>,
+    is_told: bool,
+}
+
+impl Outside {
+    /// Whether that lasts for so long that it is to be told: once, until the consumer has partitions again.
+    fn is_due(&mut self, is_assigned: bool, now: Instant) -> bool {
+        if is_assigned {
+            *self = Self::default();
+            return false;
+        }
+        let since = *self.since.get_or_insert(now);
+        let is_due = !self.is_told && now.saturating_duration_since(since) >= ASSIGNED_WITHIN;
+        self.is_told |= is_due;
+        is_due
+    }
+}
+
+async fn ends(client: &Client, name: &str) -> Result<BTreeMap<PartitionIndex, Offset>, Failure> {
+    let topic = match client.topic(name).await {
+        Ok(topic) => topic,
+        Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => {
+            return Err(explain(client, name, error).await);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let mut ends = BTreeMap::new();
+    for partition in (0..topic.partitions()).map(PartitionIndex) {
+        ends.insert(partition, client.offset_of(name, partition, Start::End).await?);
+    }
+    Ok(ends)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_gets_nothing_from_its_group_is_told_once_each_time() {
+        let (began, mut outside) = (instant(), Outside::default());
+        let mut told =
+            |seconds, is_assigned| outside.is_due(is_assigned, began + Duration::from_secs(seconds));
+        assert_eq!([0, 9, 10, 60].map(|seconds| told(seconds, false)), [false, false, true, false]);
+        assert!(!told(61, true));
+        assert_eq!([62, 71, 72].map(|seconds| told(seconds, false)), [false, false, true]);
+    }
+}

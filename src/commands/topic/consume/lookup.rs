@@ -1,0 +1,73 @@
+//! Where positions are in the partitions of a topic, also in those that have no leader: there a copy is asked what it knows.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ringmain_client::{Client, ClientError, Start};
+use ringmain_wire::ids::{Offset, PartitionIndex};
+
+use crate::common::{BrokerArguments, Format};
+use crate::failure::note;
+use crate::topic::leaderless::{find_leaderless, patience};
+
+/// Looks up offsets of one topic.
+pub(super) struct Lookup<'a> {
+    client: &'a Client,
+    topic: &'a str,
+    format: Format,
+    /// How long a partition may have no leader.
+    patience: Duration,
+    /// Those that had none for so long.
+    leaderless: BTreeSet<PartitionIndex>,
+}
+
+impl<'a> Lookup<'a> {
+    pub(super) fn new(client: &'a Client, topic: &'a str, broker: &BrokerArguments, format: Format) -> Self {
+        Self { client, topic, format, patience: patience(broker), leaderless: BTreeSet::new() }
+    }
+
+    /// The offset that `start` means in a partition. Says so once if that is only what one node knows.
+    ///
+    /// # Errors
+    /// When the partition does not exist, or no answer comes in time.
+    pub(super) async fn offset_of(
+        &mut self,
+        partition: PartitionIndex,
+        start: Start,
+    ) -> Result<Offset, ClientError> {
+        if !self.leaderless.contains(&partition) {
+            let leaderless = tokio::select! {
+                biased;
+                found = self.client.offset_of(self.topic, partition, start) => return found,
+                leaderless = find_leaderless(self.client, self.topic, Some(partition), self.patience) => leaderless,
+            };
+            if self.leaderless.is_empty() {
+                note(self.format, "no_leader", &explain(self.topic, &leaderless));
+            }
+            self.leaderless.extend(leaderless);
+        }
+        self.client.known_offset_of(self.topic, partition, start).await
+    }
+}
+
+fn explain(topic: &str, leaderless: &BTreeSet<PartitionIndex>) -> String {
+    let which = match (leaderless.len(), leaderless.first()) {
+        (1, Some(partition)) => format!("{topic}/{partition} has no leader"),
+        (count, _) => format!("{count} partitions of {topic} have no leader"),
+    };
+    format!("{which}: reading only what the node that answers knows to be committed; see `cluster health`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_reads_without_a_leader_is_told_that_there_may_be_more() {
+        let explained =
+            |partitions: &[u32]| explain("orders", &partitions.iter().copied().map(PartitionIndex).collect());
+        let rest = ": reading only what the node that answers knows to be committed; see `cluster health`";
+        assert_eq!(explained(&[4]), format!("orders/4 has no leader{rest}"));
+        assert_eq!(explained(&[0, 4]), format!("2 partitions of orders have no leader{rest}"));
+    }
+}

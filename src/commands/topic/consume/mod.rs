@@ -1,0 +1,344 @@
+//! `topic consume`: records of some partitions, from one position to another or for ever.
+
+mod arguments;
+mod bounds;
+mod group;
+mod lookup;
+mod position;
+mod printer;
+mod template;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::io::{IsTerminal, stdout};
+use std::task::Poll;
+use std::time::Duration;
+
+use ringmain_client::{Client, ClientError, Consumer, ConsumerConfig, Fetched, Record, Start, Topic};
+use ringmain_wire::ids::{Offset, PartitionIndex};
+use ringmain_wire::native::errors::ErrorCode;
+
+pub(crate) use self::arguments::ConsumeArguments;
+use self::bounds::{Bounds, judge_gone, log_starts_above, place};
+use self::lookup::Lookup;
+pub(crate) use self::position::From;
+use ringmain_wire::plural::counted;
+
+use self::position::{To, before_end};
+use self::printer::{Form, Printer};
+use super::unknown::explain;
+use crate::clock::instant;
+use crate::common::Format;
+use crate::failure::{Failure, note};
+use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
+use crate::session::{ANSWERS_WITHIN, Interrupts, TIMEOUT_DEFAULT, answers, telling_of_silence, with_client};
+
+/// How long the broker holds a fetch that finds nothing.
+const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Between two looks at whether a partition has come to its end without a record.
+const PASSED_OVER_WITHIN: Duration = Duration::from_millis(10);
+
+/// Prints records until the end that was asked for, or an interrupt.
+pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Failure> {
+    arguments.check_range()?;
+    let form = match (&arguments.template, format) {
+        (Some(_), Format::Json) => {
+            return Err(Failure::usage("-f TEMPLATE and --format json are two forms of the same records"));
+        }
+        (Some(template), Format::Text) => Form::Template(template.clone()),
+        (None, Format::Json) => Form::Json,
+        (None, Format::Text) => Form::Value,
+    };
+    if let Some(group) = &arguments.group {
+        return group::run(arguments, group, form, format);
+    }
+    with_client(&arguments.broker, async |client| {
+        Interrupts::end_in_time()?;
+        let mut interrupts = Interrupts::listen()?;
+        let mut printer = Printer::new(form)?;
+        let read = async {
+            let mut reading = Reading::begin(&client, arguments, format).await?;
+            reading.print_all(&mut printer).await
+        };
+        let ended = tokio::select! {
+            biased;
+            () = interrupts.next() => Ok(()),
+            ended = telling_of_silence(&client, format, read) => ended,
+        };
+        // Also after a failure: what came before it is there to be seen.
+        let flushed = printer.flush();
+        ended.and(flushed)
+    })
+}
+
+/// One run of the command.
+struct Reading {
+    client: Client,
+    /// Where its broker is.
+    address: String,
+    topic: std::sync::Arc<Topic>,
+    consumer: Consumer,
+    /// Partitions that are still read.
+    open: BTreeMap<PartitionIndex, Range>,
+    /// Partitions that are added meanwhile are read, too.
+    is_endless: bool,
+    /// Records below it are not printed: an offset that is still to come cannot be fetched from.
+    first: Offset,
+    /// Records still to be printed.
+    remaining: u64,
+    /// Records to be read, where that is known.
+    total: Option<u64>,
+    printed: u64,
+    /// How long a record may be waited for.
+    record_timeout: Option<Duration>,
+}
+
+/// What is to be read of a partition.
+#[derive(Clone, Copy, Debug)]
+struct Range {
+    next: Offset,
+    /// Where it ends, if it does.
+    end: Option<Offset>,
+}
+
+impl Range {
+    /// How many there are to be read, if that has an end.
+    fn records(&self) -> Option<u64> {
+        self.end.map(|end| u64::try_from(end.get() - self.next.get()).unwrap_or(0))
+    }
+
+    fn is_empty(&self) -> bool {
+        self.end.is_some_and(|end| self.next >= end)
+    }
+}
+
+impl Reading {
+    async fn begin(client: &Client, arguments: &ConsumeArguments, format: Format) -> Result<Self, Failure> {
+        let topic = match client.topic(&arguments.topic).await {
+            Ok(topic) => topic,
+            Err(error) => return Err(explain(client, &arguments.topic, error).await),
+        };
+        let partitions = chosen_partitions(&topic, &arguments.partitions)?;
+        let mut lookup = Lookup::new(client, &arguments.topic, &arguments.broker, format);
+        let mut open = BTreeMap::new();
+        let mut gone = Vec::new();
+        for partition in partitions {
+            // The end before the beginning: what arrives in between is behind the end, and not read.
+            let end = match arguments.to() {
+                Some(to) => Some(lookup.offset_of(partition, to.as_start()).await?),
+                None => None,
+            };
+            let next = match (arguments.from.0, arguments.to(), end) {
+                // From the same end: more may have come since it was looked up.
+                (Start::Tail(records), Some(To::End), Some(end)) => {
+                    let start = lookup.offset_of(partition, Start::Beginning).await?;
+                    before_end(records, start, end)
+                }
+                (from, ..) => lookup.offset_of(partition, from).await?,
+            };
+            let range = Range { next, end };
+            if range.is_empty() && matches!(arguments.to(), Some(To::Offset(_) | To::Time(_))) {
+                let start = lookup.offset_of(partition, Start::Beginning).await?;
+                let has_lost_some = start > Offset::ZERO && end.is_some_and(|end| end <= start);
+                gone.extend(has_lost_some.then_some((partition, start)));
+            }
+            open.insert(partition, range);
+        }
+        if let Some(words) = judge_gone(&arguments.topic, open.len(), &gone)? {
+            note(format, "records_gone", &words);
+        }
+        // An end that lies in the future can be waited for.
+        let can_wait = matches!(arguments.to(), None | Some(To::Offset(_)));
+        if can_wait {
+            open.retain(|_, range| !range.is_empty());
+        }
+        let mut first = Offset(0);
+        if let Start::Offset(offset) = arguments.from.0 {
+            first = offset;
+            let bounds = find_bounds(&mut lookup, open.keys().copied()).await?;
+            let placed = place(&arguments.topic, &bounds, offset, can_wait)?;
+            if let Some(waiting) = &placed.waiting {
+                note(format, "offset_to_come", waiting);
+            }
+            for (partition, begin) in placed.begins {
+                open.entry(partition).and_modify(|range| range.next = begin);
+            }
+        }
+        open.retain(|_, range| !range.is_empty());
+        let timeout = arguments.broker.timeout;
+        let consumer = client.consumer(ConsumerConfig {
+            fetch_wait: FETCH_WAIT_MAX.min(timeout.unwrap_or(TIMEOUT_DEFAULT) / 2),
+            ..ConsumerConfig::default()
+        });
+        let assigned: Vec<_> =
+            open.iter().map(|(&partition, range)| (partition, Start::Offset(range.next))).collect();
+        consumer.assign_all(&arguments.topic, &assigned).await?;
+        let is_endless = arguments.to().is_none() && arguments.partitions.is_empty();
+        if is_endless {
+            consumer.follow(&topic);
+        }
+        let total = open.values().map(Range::records).sum::<Option<u64>>();
+        // Records up to the end are there already: only the broker can be waited for.
+        let bounded = arguments.to().is_some();
+        Ok(Self {
+            client: client.clone(),
+            address: arguments.broker.broker.clone(),
+            topic,
+            consumer,
+            first,
+            open,
+            is_endless,
+            remaining: arguments.count.unwrap_or(u64::MAX),
+            total: arguments.count.into_iter().chain(total).min(),
+            printed: 0,
+            record_timeout: timeout.or(bounded.then_some(TIMEOUT_DEFAULT)),
+        })
+    }
+
+    async fn print_all(&mut self, printer: &mut Printer) -> Result<(), Failure> {
+        // Records on a terminal show how far it is.
+        let progress = Progress::new(self.total.is_some() && !stdout().is_terminal());
+        let mut shown = instant();
+        while self.remaining > 0 && !self.open.is_empty() {
+            if shown.elapsed() >= PROGRESS_EVERY {
+                shown = instant();
+                let Self { topic, printed, total, .. } = &*self;
+                let records = counted(*printed, "record");
+                progress.show(&format!("{}: {records}{}", topic.name, bar(*printed, *total)));
+            }
+            match self.next(printer).await? {
+                None => {
+                    for partition in self.passed_over().collect::<Vec<_>>() {
+                        self.open.remove(&partition);
+                        self.consumer.unassign(&self.topic.name, partition);
+                    }
+                }
+                Some(Fetched::Records { records, .. }) => {
+                    for record in &records {
+                        self.print(record, printer)?;
+                    }
+                }
+                Some(Fetched::Failed { partition, error, .. }) => {
+                    return Err(self.explain(partition, error).await);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Why a partition is read no further. What was to be read next may have been deleted meanwhile.
+    async fn explain(&self, partition: PartitionIndex, error: ClientError) -> Failure {
+        if error.code() == ErrorCode::OffsetOutOfRange {
+            let name = &self.topic.name;
+            let start = self.client.offset_of(name, partition, Start::Beginning).await;
+            if let (Some(range), Ok(start)) = (self.open.get(&partition), start)
+                && range.next < start
+            {
+                return log_starts_above(name, partition, start, range.next);
+            }
+        }
+        error.into()
+    }
+
+    /// The next records, or none where a partition has come to its end without any; before it waits for them, what was printed can be seen.
+    async fn next(&self, printer: &mut Printer) -> Result<Option<Fetched>, Failure> {
+        let mut next = std::pin::pin!(self.consumer.next());
+        let at_once = std::future::poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await;
+        if let Poll::Ready(fetched) = at_once {
+            return Ok(Some(fetched?));
+        }
+        printer.flush()?;
+        tokio::select! {
+            biased;
+            fetched = next => Ok(Some(fetched?)),
+            () = self.pass_over() => Ok(None),
+            () = stdout_closed() => Err(Failure::StdoutClosed),
+            failure = self.time_out() => Err(failure),
+        }
+    }
+
+    /// Partitions at whose end the consumer has passed offsets without records: markers, or aborted transactions.
+    fn passed_over(&self) -> impl Iterator<Item = PartitionIndex> {
+        self.open.iter().filter_map(|(&partition, range)| {
+            let end = range.end?;
+            (self.consumer.position(&self.topic.name, partition)?.offset >= end).then_some(partition)
+        })
+    }
+
+    /// Waits until there is one.
+    async fn pass_over(&self) {
+        if self.open.values().all(|range| range.end.is_none()) {
+            return std::future::pending().await;
+        }
+        while self.passed_over().next().is_none() {
+            tokio::time::sleep(PASSED_OVER_WITHIN).await;
+        }
+    }
+
+    /// Waits as long as a record may be waited for, if that has an end, and finds out why none came.
+    async fn time_out(&self) -> Failure {
+        let Some(record_timeout) = self.record_timeout else { return std::future::pending().await };
+        // Within the time that was given: the broker is asked at its end.
+        let last_moments = ANSWERS_WITHIN.min(record_timeout / 4);
+        tokio::time::sleep(record_timeout - last_moments).await;
+        let (is_there, ()) =
+            tokio::join!(answers(&self.client, last_moments), tokio::time::sleep(last_moments));
+        if is_there {
+            let waited_for = format!("a record of topic {:?}", self.topic.name);
+            return ClientError::TimedOut { waited_for }.into();
+        }
+        let (seconds, address) = (record_timeout.as_secs_f64(), &self.address);
+        let words = format!("no record for {seconds} s: the broker at {address} does not answer");
+        Failure::failed("broker_silent", words).hint("see whether it runs")
+    }
+
+    fn print(&mut self, record: &Record, printer: &mut Printer) -> Result<(), Failure> {
+        if self.is_endless {
+            self.open.entry(record.partition).or_insert(Range { next: record.offset, end: None });
+        }
+        // A partition that is done, or the command.
+        let Some(range) = self.open.get_mut(&record.partition) else { return Ok(()) };
+        if self.remaining == 0 {
+            return Ok(());
+        }
+        if record.offset >= self.first && range.end.is_none_or(|end| record.offset < end) {
+            printer.print(record)?;
+            self.remaining -= 1;
+            self.printed += 1;
+        }
+        range.next = record.offset.plus(1);
+        if range.is_empty() {
+            self.open.remove(&record.partition);
+            self.consumer.unassign(&record.topic, record.partition);
+        }
+        Ok(())
+    }
+}
+
+/// What those partitions hold.
+async fn find_bounds(
+    lookup: &mut Lookup<'_>,
+    partitions: impl Iterator<Item = PartitionIndex>,
+) -> Result<Vec<(PartitionIndex, Bounds)>, Failure> {
+    let mut bounds = Vec::new();
+    for partition in partitions {
+        let start = lookup.offset_of(partition, Start::Beginning).await?;
+        let end = lookup.offset_of(partition, Start::End).await?;
+        bounds.push((partition, Bounds { start, end }));
+    }
+    Ok(bounds)
+}
+
+/// Those asked for, or all.
+fn chosen_partitions(topic: &Topic, asked_for: &[u32]) -> Result<Vec<PartitionIndex>, Failure> {
+    if asked_for.is_empty() {
+        return Ok((0..topic.partitions()).map(PartitionIndex).collect());
+    }
+    let mut chosen: Vec<PartitionIndex> = asked_for.iter().copied().map(PartitionIndex).collect();
+    chosen.sort_unstable();
+    chosen.dedup();
+    for &partition in &chosen {
+        topic.partition(partition)?;
+    }
+    Ok(chosen)
+}

@@ -1,0 +1,332 @@
+//! `topic describe`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Args;
+use ringmain_admin::documents::{Ends, PartitionDocument, ReplicaDocument, TopicDocument};
+use ringmain_client::{Client, ClientError, ErrorCode, PartitionIndex};
+use ringmain_metadata::config::SettingsInForce;
+use ringmain_wire::native::messages::{TIMESTAMP_END, TIMESTAMP_START, TopicDescription};
+use tokio::task::JoinSet;
+
+use super::leaderless::{find_leaderless, patience};
+use super::unknown::explain;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::{Table, write_document, write_text};
+use crate::session::{if_known, with_client};
+
+/// Partitions asked for their offsets at once.
+const QUESTIONS_MAX: usize = 64;
+/// Why the offsets of a partition are not known that nobody leads.
+const NO_LEADER: &str = "it has no leader; see `cluster health`";
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain topic describe orders
+  ringmain topic describe orders --format json")]
+pub struct DescribeArguments {
+    /// Its name.
+    name: String,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Prints one topic.
+pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), Failure> {
+    let (topic, ends, replicas) = with_client(&arguments.broker, async |client| {
+        let topic = match client.describe_topic(&arguments.name).await {
+            Ok(topic) => topic,
+            Err(error) => return Err(explain(&client, &arguments.name, error).await),
+        };
+        let ends = find_ends(&client, &topic, patience(&arguments.broker)).await;
+        let replicas = if_known(client.describe_replicas(&arguments.name).await)?;
+        Ok((topic, ends, replicas))
+    })?;
+    let document = TopicDocument::new(&topic, &ends);
+    let document = match &replicas {
+        Some(replicas) => document.with_replicas(replicas),
+        None => document,
+    };
+    match format {
+        Format::Json => write_document(&document)?,
+        Format::Text => write_text(&render_text(&document))?,
+    }
+    check_ends(&topic, &ends)
+}
+
+/// Where partitions begin and end. That of one without a leader is not waited for: nobody can say it.
+async fn find_ends(client: &Client, topic: &TopicDescription, patience: Duration) -> Ends {
+    let none = BTreeSet::new();
+    let leaderless = tokio::select! {
+        biased;
+        ends = ask_ends(client, topic, &none) => return ends,
+        leaderless = find_leaderless(client, &topic.name, None, patience) => leaderless,
+    };
+    let mut ends = ask_ends(client, topic, &leaderless).await;
+    ends.extend(leaderless.into_iter().map(|index| (index, Err(no_leader()))));
+    ends
+}
+
+fn no_leader() -> ClientError {
+    // Programs know it by this code: so it ended while it was waited for.
+    ClientError::Refused { code: ErrorCode::TimedOut, message: NO_LEADER.to_owned() }
+}
+
+/// Asks all partitions but those.
+async fn ask_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
+    let mut ends = Ends::new();
+    for partitions in topic.partitions.chunks(QUESTIONS_MAX) {
+        let mut questions = JoinSet::new();
+        for partition in partitions.iter().filter(|partition| !but.contains(&partition.index)) {
+            let (client, name, index) = (client.clone(), topic.name.clone(), partition.index);
+            questions.spawn(async move {
+                let ask = async {
+                    let start = client.list_offset(&name, index, TIMESTAMP_START).await?.offset;
+                    let end = client.list_offset(&name, index, TIMESTAMP_END).await?.offset;
+                    Ok((start, end))
+                };
+                (index, ask.await)
+            });
+        }
+        ends.extend(questions.join_all().await);
+    }
+    ends
+}
+
+/// A table with holes is not what was asked for.
+fn check_ends(topic: &TopicDescription, ends: &Ends) -> Result<(), Failure> {
+    let mut unknown = ends.iter().filter_map(|(index, ends)| ends.as_ref().err().map(|error| (index, error)));
+    let Some((first, error)) = unknown.next() else { return Ok(()) };
+    let (count, name) = (1 + unknown.count(), &topic.name);
+    let message = match count {
+        1 => format!("the offsets of {name}/{first} could not be read: {error}"),
+        _ => format!("the offsets of {count} partitions could not be read, first {name}/{first}: {error}"),
+    };
+    Err(Failure::passed_on(EXIT_FAILED, error.code().name(), &message))
+}
+
+fn render_text(topic: &TopicDocument) -> String {
+    let configs = topic.configs.iter().map(|(key, value)| format!("{key}={value}"));
+    let configs = configs.collect::<Vec<_>>().join(" ");
+    let configs = if configs.is_empty() { "all at their defaults" } else { &configs };
+    let others = topic.values.iter().filter(|(key, value)| {
+        // What an acknowledgement means says more than the largest number that there is.
+        !topic.configs.contains_key(*key) && value.parse() != Ok(i64::MAX)
+    });
+    let defaults = others.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ");
+    let mut head = vec![">PARTITION", ">LEADER", ">SHARD", ">EPOCH", ">START", ">END", "STATE"];
+    // A node alone has nothing to say of them.
+    let has_replicas = topic.partitions.iter().any(|partition| replicas(partition).count() > 1);
+    if has_replicas {
+        head.splice(6..6, ["REPLICAS", "IN SYNC", ">LAG"]);
+    }
+    let mut table = Table::new(&head);
+    for partition in &topic.partitions {
+        let offset = |offset: Option<i64>| offset.map_or("?".to_owned(), |offset| offset.to_string());
+        let mut row = vec![
+            partition.partition.to_string(),
+            partition.leader.map_or("none".to_owned(), |leader| leader.to_string()),
+            partition.shard.to_string(),
+            partition.leader_epoch.to_string(),
+            offset(partition.start_offset),
+            offset(partition.end_offset),
+        ];
+        if has_replicas {
+            let list = |nodes: Vec<String>| if nodes.is_empty() { "-".to_owned() } else { nodes.join(",") };
+            row.push(list(replicas(partition).map(|replica| replica.node.to_string()).collect()));
+            let in_sync = replicas(partition).filter(|replica| replica.in_sync);
+            row.push(list(in_sync.map(|replica| replica.node.to_string()).collect()));
+            let lags: Option<Vec<i64>> = replicas(partition).map(|replica| replica.lag).collect();
+            row.push(offset(lags.and_then(|lags| lags.into_iter().max())));
+        }
+        row.push(state(partition));
+        table.row(row);
+    }
+    let replaced = SettingsInForce::of(&topic.values).replaced();
+    let replaced = replaced.map(|words| format!("deleted values      {words}\n")).unwrap_or_default();
+    let differences = topic.difference_lines().map(|line| format!("unlike Kafka        {line}\n"));
+    let differences = differences.collect::<Vec<_>>().concat();
+    format!(
+        "name                {}\nid                  {}\npartitions          {}\nreplication factor  {}\n\
+         durability          {}\n{replaced}settings            {configs}\n{differences}defaults in force   {defaults}\n\n{}",
+        topic.name,
+        topic.id,
+        topic.partitions.len(),
+        topic.replication_factor,
+        topic.durability,
+        table.render()
+    )
+}
+
+fn replicas(partition: &PartitionDocument) -> impl Iterator<Item = &ReplicaDocument> {
+    partition.replicas.iter().flatten()
+}
+
+/// What is not as it should be.
+fn state(partition: &PartitionDocument) -> String {
+    let leaderless = partition.leader.is_none().then(|| "no leader, takes no records".to_owned());
+    let (replicas, in_sync) =
+        (replicas(partition).count(), replicas(partition).filter(|replica| replica.in_sync).count());
+    let lacks = (leaderless.is_none() && in_sync < replicas)
+        .then(|| format!("{in_sync} of {replicas} replicas in sync"));
+    let damaged = partition.damaged.then(|| "damaged, read-only".to_owned());
+    // Without a leader nothing else is to be expected. It may have one by now.
+    let unknown =
+        partition.offsets_error.as_ref().filter(|error| leaderless.is_none() || *error != NO_LEADER);
+    let unknown = unknown.map(|error| format!("offsets unknown: {error}"));
+    let states: Vec<_> = [leaderless, lacks, damaged, unknown].into_iter().flatten().collect();
+    if states.is_empty() { "ok".to_owned() } else { states.join("; ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, ShardId, TopicId};
+    use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
+    use ringmain_wire::native::messages::{ConfigEntry, PartitionMetadata};
+
+    use super::*;
+
+    fn topic() -> TopicDescription {
+        let partition = |index, damaged| PartitionMetadata {
+            index: PartitionIndex(index),
+            leader: NodeId(1),
+            shard: ShardId(index as u16),
+            leader_epoch: LeaderEpoch(3),
+            damaged,
+        };
+        TopicDescription {
+            name: "orders".to_owned(),
+            id: TopicId([1; 16]),
+            replication_factor: 1,
+            partitions: vec![partition(0, false), partition(1, true)],
+            configs: vec![ConfigEntry { key: "max.message.bytes".to_owned(), value: "9".to_owned() }],
+        }
+    }
+
+    #[test]
+    fn of_a_partition_without_a_leader_is_said_where_to_look() {
+        let known = (PartitionIndex(0), Ok((Offset(5), Offset(70))));
+        let ends = Ends::from([known, (PartitionIndex(1), Err(no_leader()))]);
+        let mut topic = topic();
+        topic.partitions[1].leader = NO_NODE;
+        topic.partitions[1].damaged = false;
+        let document = TopicDocument::new(&topic, &ends);
+        let json = serde_json::to_value(&document).expect("written");
+        let leaders = [0, 1].map(|index| json["partitions"][index]["leader"].as_u64());
+        assert!(leaders == [Some(1), None] && json["partitions"][1]["leader"].is_null(), "{json}");
+        let text = render_text(&document);
+        let line = "        1    none      1      3      ?    ?  no leader, takes no records\n";
+        assert!(text.ends_with(line), "{text}");
+        let failure =
+            Failure::failed("timed_out", "the offsets of orders/1 could not be read: it has no leader");
+        assert_eq!(check_ends(&topic, &ends), Err(failure.hint("see `cluster health`")));
+        topic.partitions[1].leader = NodeId(2);
+        let text = render_text(&TopicDocument::new(&topic, &ends));
+        assert!(text.contains("      ?    ?  offsets unknown: it has no leader"), "{text}");
+    }
+
+    #[test]
+    fn settings_with_another_effect_than_in_kafka_are_pointed_out() {
+        let mut topic = topic();
+        topic.configs =
+            [("max.message.bytes", "104857600"), ("min.insync.replicas", "2"), ("retention.ms", "5")]
+                .map(|(key, value)| ConfigEntry { key: key.to_owned(), value: value.to_owned() })
+                .to_vec();
+        let document = TopicDocument::new(&topic, &Ends::new());
+        let text = render_text(&document);
+        let line =
+            "\nunlike Kafka        max.message.bytes=104857600: batches above 16777216 bytes are refused\n";
+        assert!(text.contains(line) && text.matches("unlike Kafka").count() == 2, "{text}");
+        let json = serde_json::to_value(&document).expect("written");
+        assert_eq!(json["values"]["max.message.bytes"], "16777216");
+        assert!(json["differences"]["min.insync.replicas"].is_string(), "{json}");
+    }
+
+    #[test]
+    fn of_a_compacted_topic_is_said_by_when_deleted_values_are_gone() {
+        let mut topic = topic();
+        topic.configs = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "3600000")]
+            .map(|(key, value)| ConfigEntry { key: key.to_owned(), value: value.to_owned() })
+            .to_vec();
+        let document = TopicDocument::new(&topic, &Ends::new());
+        let text = render_text(&document);
+        assert!(text.contains("\ndeleted values      gone within 1 hour\nsettings "), "{text}");
+        let json = serde_json::to_value(&document).expect("written");
+        assert_eq!(json["replaced_gone_within_ms"], 3_600_000);
+    }
+
+    #[test]
+    fn a_partition_without_known_offsets_is_shown_with_the_reason_and_is_a_failure() {
+        let lost = || ClientError::TimedOut { waited_for: "its offsets".to_owned() };
+        let known = (PartitionIndex(0), Ok((Offset(5), Offset(70))));
+        let (topic, ends) = (topic(), Ends::from([known.clone(), (PartitionIndex(1), Err(lost()))]));
+        let document = TopicDocument::new(&topic, &ends);
+        assert_eq!(
+            serde_json::to_string(&document).expect("written"),
+            "{\"name\":\"orders\",\"id\":\"01010101-0101-0101-0101-010101010101\",\"replication_factor\":1,\
+             \"durability\":\"synced before acknowledged\",\"replaced_gone_within_ms\":null,\"partitions\":[\
+             {\"partition\":0,\"leader\":1,\"shard\":0,\"leader_epoch\":3,\"start_offset\":5,\"end_offset\":70,\
+             \"damaged\":false,\"offsets_error\":null,\"replicas\":null},\
+             {\"partition\":1,\"leader\":1,\"shard\":1,\"leader_epoch\":3,\"start_offset\":null,\
+             \"end_offset\":null,\"damaged\":true,\"offsets_error\":\"timed out waiting for its offsets\",\
+             \"replicas\":null}],\
+             \"configs\":{\"max.message.bytes\":\"9\"},\"values\":{\"cleanup.policy\":\"delete\",\
+             \"compression.type\":\"producer\",\"delete.retention.ms\":\"86400000\",\
+             \"flush.messages\":\"9223372036854775807\",\
+             \"flush.ms\":\"9223372036854775807\",\"max.compaction.lag.ms\":\"9223372036854775807\",\
+             \"max.message.bytes\":\"9\",\
+             \"message.timestamp.after.max.ms\":\"9223372036854775807\",\
+             \"message.timestamp.before.max.ms\":\"9223372036854775807\",\
+             \"message.timestamp.type\":\"CreateTime\",\"min.cleanable.dirty.ratio\":\"0.5\",\"min.compaction.lag.ms\":\"0\",\
+             \"min.insync.replicas\":\"1\",\"retention.bytes\":\"-1\",\
+             \"retention.ms\":\"604800000\",\"segment.bytes\":\"1073741824\",\"segment.ms\":\"604800000\"},\"bytes_on_disk\":null}"
+        );
+        let text = render_text(&document);
+        assert!(text.contains("durability          synced before acknowledged\nsettings "), "{text}");
+        assert!(text.contains("settings            max.message.bytes=9\n"), "{text}");
+        assert!(
+            text.contains("\ndefaults in force   cleanup.policy=delete compression.type=producer"),
+            "{text}"
+        );
+        assert!(text.contains(" retention.ms=604800000 ") && !text.contains("flush."), "{text}");
+        assert!(
+            text.ends_with(
+                "        1       1      1      3      ?    ?  \
+                 damaged, read-only; offsets unknown: timed out waiting for its offsets\n"
+            ),
+            "{text}"
+        );
+        let copy = |node, in_sync, lag| ReplicaStatus { node: NodeId(node), in_sync, lag };
+        let partition = |index, leader, replicas| PartitionReplicas {
+            index: PartitionIndex(index),
+            leader,
+            leader_epoch: LeaderEpoch(7),
+            replicas,
+        };
+        let replicas = TopicReplicas {
+            id: topic.id,
+            partitions: vec![
+                partition(0, NodeId(2), vec![copy(1, false, 30), copy(2, true, 0), copy(3, true, 2)]),
+                partition(1, NO_NODE, vec![copy(1, false, -1), copy(2, false, -1)]),
+            ],
+        };
+        let text = render_text(&document.with_replicas(&replicas));
+        for line in [
+            "PARTITION  LEADER  SHARD  EPOCH  START  END  REPLICAS  IN SYNC  LAG  STATE\n",
+            "        0       2      0      7      5   70  1,2,3     2,3       30  2 of 3 replicas in sync\n",
+            "        1    none      1      7      ?    ?  1,2       -          ?  no leader, takes no records; ",
+        ] {
+            assert!(text.contains(line), "{line}{text}");
+        }
+        let message = "the offsets of orders/1 could not be read: timed out waiting for its offsets";
+        assert_eq!(check_ends(&topic, &ends), Err(Failure::failed("timed_out", message)));
+        assert_eq!(check_ends(&topic, &Ends::from([known])), Ok(()));
+        let none = Ends::from([(PartitionIndex(0), Err(lost())), (PartitionIndex(1), Err(lost()))]);
+        let message = "the offsets of 2 partitions could not be read, first orders/0: \
+                       timed out waiting for its offsets";
+        assert_eq!(check_ends(&topic, &none), Err(Failure::failed("timed_out", message)));
+    }
+}

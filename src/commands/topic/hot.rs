@@ -1,0 +1,109 @@
+//! `topic hot`.
+
+use clap::Args;
+use ringmain_admin::documents::{BusyDocument, HotDocument};
+use ringmain_wire::native::hot::HotRequest;
+use ringmain_wire::plural::{grouped, size};
+
+use super::unknown;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{Failure, note};
+use crate::output::{Table, write_document, write_text};
+use crate::session::{if_known, with_client};
+
+/// Rows of the table, unless more are hot.
+const LISTED_MAX: usize = 10;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain topic hot
+  ringmain topic hot orders --format json
+
+Lists the partitions of the whole cluster that have taken a tenth of a shard's writing or more in the last seconds. One is hot if it \
+gets as much as its shard can take. Keys are shown to who may read the topic.")]
+pub struct HotArguments {
+    /// Only partitions of this topic.
+    topic: Option<String>,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Prints the busiest partitions, and what helps those that are hot.
+pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failure> {
+    let told = with_client(&arguments.broker, async |client| {
+        if let Some(name) = &arguments.topic
+            && let Err(error) = client.topic(name).await
+        {
+            return Err(unknown::explain(&client, name, error).await);
+        }
+        if_known(client.hot_partitions(HotRequest::default()).await)?.ok_or_else(|| {
+            Failure::failed(
+                "unsupported_version",
+                "this broker runs a release that does not watch for hot partitions",
+            )
+            .hint("upgrade it")
+        })
+    })?;
+    let mut document = HotDocument::new(told);
+    document.partitions.retain(|busy| arguments.topic.as_ref().is_none_or(|name| *name == busy.topic));
+    if format == Format::Json {
+        return write_document(&document);
+    }
+    for node in &document.unheard_nodes {
+        let words =
+            format!("node {node} has not answered, or runs an older release: what it leads is missing");
+        note(format, "node_unheard", &words);
+    }
+    write_text(&text(&document))
+}
+
+/// A table, and below it what helps each hot partition.
+pub fn text(document: &HotDocument) -> String {
+    if document.partitions.is_empty() {
+        return "no partition that you may see is hot, or takes a tenth of what its shard writes\n"
+            .to_owned();
+    }
+    let head =
+        ["TOPIC", ">PARTITION", ">NODE", ">SHARD", ">RECORDS/S", ">BYTES/S", ">OF SHARD", "STATE", "KEYS"];
+    let mut table = Table::new(&head);
+    let is_listed = |(place, busy): &(usize, &BusyDocument)| busy.hot || *place < LISTED_MAX;
+    let listed: Vec<_> = document.partitions.iter().enumerate().filter(is_listed).collect();
+    for (_, busy) in &listed {
+        let state = match (busy.hot, busy.pushed_back) {
+            (true, true) if busy.is_sent_on() => "hot to send on, pushed back",
+            (true, false) if busy.is_sent_on() => "hot to send on",
+            (true, true) => "hot, pushed back",
+            (true, false) => "hot",
+            (false, _) => "keeps up",
+        };
+        let keys = match busy.keys.as_deref() {
+            None => "(not permitted)".to_owned(),
+            Some([]) => "-".to_owned(),
+            Some(keys) => {
+                let keys = keys.iter().take(3).map(|key| format!("{} {:.0} %", key.words, key.share * 1e2));
+                keys.collect::<Vec<_>>().join(", ")
+            }
+        };
+        table.row(vec![
+            busy.topic.clone(),
+            busy.partition.to_string(),
+            busy.node.to_string(),
+            busy.shard.to_string(),
+            grouped(busy.records_per_second),
+            size(busy.bytes_per_second),
+            format!("{:.0} %", busy.share_of_shard * 1e2),
+            state.to_owned(),
+            keys,
+        ]);
+    }
+    let mut text = table.render();
+    if let more @ 1.. = document.partitions.len() - listed.len() {
+        text.push_str(&format!("and {more} more with fewer bytes; --format json lists all\n"));
+    }
+    for busy in &document.partitions {
+        text.extend(busy.words.iter().map(|words| format!("\n{words}\n")));
+        text.extend(busy.remedies.iter().map(|remedy| format!("  - {}\n", remedy.words)));
+    }
+    text
+}

@@ -1,0 +1,63 @@
+//! `ringmain topic …`.
+
+mod administer;
+mod consume;
+mod describe;
+mod hot;
+mod leaderless;
+mod list;
+mod produce;
+mod setting;
+mod unknown;
+
+use clap::Subcommand;
+
+use self::administer::{AddPartitionsArguments, AlterArguments, CreateArguments, DeleteArguments};
+pub(crate) use self::consume::{ConsumeArguments, From};
+use self::describe::DescribeArguments;
+use self::hot::HotArguments;
+pub use self::hot::text as hot_text;
+use self::list::ListArguments;
+use self::produce::ProduceArguments;
+use super::failure::Failure;
+use crate::common::{Format, Ignored};
+
+#[derive(Debug, Subcommand)]
+pub enum TopicVerb {
+    /// Create a topic.
+    Create(CreateArguments),
+    /// List the topics.
+    List(ListArguments),
+    /// Show a topic: its partitions, offsets, settings, and what an acknowledgement means.
+    Describe(DescribeArguments),
+    /// Show the busiest partitions and their keys, which of them are hot, and what helps.
+    Hot(HotArguments),
+    /// Change settings of a topic.
+    Alter(AlterArguments),
+    /// Raise the number of partitions of a topic.
+    AddPartitions(AddPartitionsArguments),
+    /// Delete a topic and its records.
+    Delete(DeleteArguments),
+    #[command(hide = true)]
+    Undelete(Ignored),
+    /// Write lines of stdin or files to a topic, a record each.
+    Produce(ProduceArguments),
+    /// Read records of a topic.
+    Consume(ConsumeArguments),
+}
+
+/// Runs one of them.
+pub fn run(verb: TopicVerb, format: Format) -> Result<(), Failure> {
+    match verb {
+        TopicVerb::Create(arguments) => administer::create(arguments, format),
+        TopicVerb::List(arguments) => list::run(&arguments, format),
+        TopicVerb::Describe(arguments) => describe::run(&arguments, format),
+        TopicVerb::Hot(arguments) => hot::run(&arguments, format),
+        TopicVerb::Alter(arguments) => administer::alter(arguments, format),
+        TopicVerb::AddPartitions(arguments) => administer::add_partitions(&arguments, format),
+        TopicVerb::Delete(arguments) => administer::delete(&arguments, format),
+        TopicVerb::Undelete(_) => unreachable!("refused before"),
+        TopicVerb::Produce(arguments) => produce::run(&arguments, format),
+        TopicVerb::Consume(arguments) => consume::run(&arguments, format),
+    }
+}

@@ -1,0 +1,168 @@
+//! The arguments of `topic produce`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use ringmain_client::{Acks, Codec};
+use ringmain_metadata::controller::PARTITIONS_MAX;
+use ringmain_wire::ids::PartitionIndex;
+
+use super::exported::Lines;
+use super::record::{Header, RecordRules};
+use crate::common::{BrokerArguments, parse_timeout};
+use crate::escapes::unescape;
+use crate::number::within;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  seq 1 1000000 | ringmain topic produce orders
+  echo 'customer-7:two coffees' | ringmain topic produce orders -K :
+  ringmain topic produce orders access.log -H source=nginx -z zstd
+  ringmain topic produce orders --report < orders.txt   # where each one went
+  ringmain topic produce orders day.txt --transactional-id import
+  ringmain topic consume orders -e --format json > orders.json
+  ringmain topic produce copy --input json < orders.json
+  echo '{\"key\": \"a\", \"value\": 7}' | ringmain topic produce orders --input json
+
+Exit code 0 means that every record was acknowledged; with the default --acks all that is: synced to disk.")]
+pub struct ProduceArguments {
+    /// The topic.
+    pub(super) topic: String,
+    /// Files to read, - for stdin [default: stdin].
+    #[arg(value_name = "FILE")]
+    pub(super) files: Vec<PathBuf>,
+    /// What divides key and value; \t, \n, \xNN and so on are understood.
+    #[arg(short = 'K', long, value_name = "DELIM", value_parser = parse_delimiter, conflicts_with = "key", allow_hyphen_values = true)]
+    key_delimiter: Option<Delimiter>,
+    /// The key of every record.
+    #[arg(short = 'k', long, value_name = "KEY", allow_hyphen_values = true)]
+    key: Option<String>,
+    /// The partition of every record [default: by the key; without one, any].
+    #[arg(short = 'p', long, value_name = "PARTITION", value_parser = within(0..=PARTITIONS_MAX - 1))]
+    pub(super) partition: Option<u32>,
+    /// A header of every record; may be repeated.
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = Header::parse)]
+    headers: Vec<Header>,
+    /// Send empty values as null.
+    #[arg(short = 'Z', long)]
+    empty_is_null: bool,
+    /// What ends a record [default: \n].
+    #[arg(short = 'D', long, value_name = "DELIM", value_parser = parse_delimiter, allow_hyphen_values = true)]
+    delimiter: Option<Delimiter>,
+    /// Who has to have the record on stable storage: nobody, the leader, or more than half of the replicas.
+    #[arg(long, value_enum, default_value_t = AcksArgument::All)]
+    acks: AcksArgument,
+    /// How batches are compressed.
+    #[arg(short = 'z', long = "compression", value_name = "CODEC", value_enum, default_value_t = CodecArgument::None)]
+    codec: CodecArgument,
+    /// What the input is: values in lines, or records in JSON, one a line, as `topic consume --format json` prints them; only
+    /// "value" is needed [default: lines; an export with --format json].
+    #[arg(long, value_name = "INPUT", value_enum, conflicts_with_all = ["key_delimiter", "key", "headers", "empty_is_null"])]
+    input: Option<InputArgument>,
+    /// Print `PARTITION OFFSET VALUE` for each record as soon as it is acknowledged.
+    #[arg(long)]
+    pub(super) report: bool,
+    /// All input is one transaction under this id: committed at its end, aborted on an error or Ctrl-C. Whoever had the id is fenced.
+    #[arg(long, value_name = "ID", conflicts_with = "report")]
+    pub(super) transactional_id: Option<String>,
+    /// The broker aborts the transaction when it is open for longer; 15m at most [default: 1m].
+    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout, requires = "transactional_id")]
+    pub(super) transaction_timeout: Option<Duration>,
+    #[command(flatten)]
+    pub(super) broker: BrokerArguments,
+}
+
+/// Bytes, at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Delimiter(Vec<u8>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum InputArgument {
+    Lines,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum AcksArgument {
+    #[value(name = "0")]
+    None,
+    #[value(name = "1")]
+    Leader,
+    #[value(name = "all")]
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum CodecArgument {
+    None,
+    Gzip,
+    Snappy,
+    Lz4,
+    Zstd,
+}
+
+impl ProduceArguments {
+    /// What is waited for.
+    pub(super) const fn acks(&self) -> Acks {
+        match self.acks {
+            AcksArgument::None => Acks::None,
+            AcksArgument::Leader => Acks::Leader,
+            AcksArgument::All => Acks::All,
+        }
+    }
+
+    /// How batches are compressed.
+    pub(super) const fn codec(&self) -> Codec {
+        match self.codec {
+            CodecArgument::None => Codec::None,
+            CodecArgument::Gzip => Codec::Gzip,
+            CodecArgument::Snappy => Codec::Snappy,
+            CodecArgument::Lz4 => Codec::Lz4,
+            CodecArgument::Zstd => Codec::Zstd,
+        }
+    }
+
+    /// What ends a record.
+    pub(super) fn delimiter(&self) -> Vec<u8> {
+        self.delimiter.as_ref().map_or_else(|| b"\n".to_vec(), |delimiter| delimiter.0.clone())
+    }
+
+    /// Whether flags say how the input is divided into records.
+    pub(super) const fn has_delimiter(&self) -> bool {
+        self.delimiter.is_some()
+    }
+
+    /// What the lines are, as far as flags say it.
+    pub(super) fn lines(&self) -> Lines {
+        let has_rules = self.key_delimiter.is_some()
+            || self.key.is_some()
+            || !self.headers.is_empty()
+            || self.empty_is_null;
+        match self.input {
+            Some(InputArgument::Json) => Lines::Records,
+            Some(InputArgument::Lines) => Lines::Plain,
+            None if has_rules => Lines::Plain,
+            None => Lines::Unseen,
+        }
+    }
+
+    /// How every line becomes a record.
+    pub(super) fn rules(&self) -> RecordRules {
+        RecordRules {
+            key_delimiter: self.key_delimiter.as_ref().map(|delimiter| delimiter.0.clone()),
+            key: self.key.as_ref().map(|key| key.clone().into_bytes()),
+            partition: self.partition.map(PartitionIndex),
+            headers: self.headers.clone(),
+            empty_is_null: self.empty_is_null,
+        }
+    }
+}
+
+fn parse_delimiter(text: &str) -> Result<Delimiter, String> {
+    match unescape(text)? {
+        bytes if bytes.is_empty() => Err("must not be empty".to_owned()),
+        bytes => Ok(Delimiter(bytes)),
+    }
+}

@@ -1,0 +1,88 @@
+//! What a file's first lines tell of how it was saved. A broker keeps bytes as they come, and who reads them may wonder.
+
+use crate::failure::Failure;
+
+/// Stands in front of a file that some editors save, in UTF-8.
+pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+/// The same in UTF-16.
+const BYTE_ORDER_MARKS_16: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+
+/// Looks at lines that become records as they are.
+#[derive(Debug)]
+pub(super) struct Encoding {
+    /// Whoever says what ends a record knows his input.
+    is_trusted: bool,
+    is_first_line: bool,
+    told: Vec<&'static str>,
+}
+
+impl Encoding {
+    pub(super) const fn new(is_trusted: bool) -> Self {
+        Self { is_trusted, is_first_line: true, told: Vec::new() }
+    }
+
+    /// The next line is the first of a file.
+    pub(super) const fn begin_file(&mut self) {
+        self.is_first_line = true;
+    }
+
+    /// What is to be said of a line; everything once.
+    ///
+    /// # Errors
+    /// When the file is no text that is cut at newlines.
+    pub(super) fn look(&mut self, line: &[u8]) -> Result<Option<&'static str>, Failure> {
+        let is_first = core::mem::take(&mut self.is_first_line);
+        if self.is_trusted {
+            return Ok(None);
+        }
+        if is_first && BYTE_ORDER_MARKS_16.iter().any(|mark| line.starts_with(mark)) {
+            return Err(Failure::failed("input", "the input is UTF-16, which newlines do not divide")
+                .hint("convert it: iconv -f UTF-16 -t UTF-8; or send the bytes as they are: -D '\\n'"));
+        }
+        let note = if is_first && line.starts_with(BYTE_ORDER_MARK) {
+            "the input begins with a byte order mark, which is part of the first record; `tail -c +4` leaves it out"
+        } else if is_first && line.ends_with(b"\r") {
+            "lines end with CR LF, and the CR is part of each record; -D '\\r\\n' takes it off"
+        } else {
+            return Ok(None);
+        };
+        let is_new = !self.told.contains(&note);
+        if is_new {
+            self.told.push(note);
+        }
+        Ok(is_new.then_some(note))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether something is said of each of these lines of a file.
+    fn said(encoding: &mut Encoding, lines: &[&[u8]]) -> Vec<bool> {
+        encoding.begin_file();
+        lines.iter().map(|line| encoding.look(line).unwrap().is_some()).collect()
+    }
+
+    #[test]
+    fn a_mark_and_carriage_returns_are_told_once() {
+        let mut encoding = Encoding::new(false);
+        // Bytes that are no text have a carriage return somewhere.
+        assert_eq!(said(&mut encoding, &[b"a", b"\xef\xbb\xbfb", b"c\r"]), [false; 3]);
+        assert_eq!(said(&mut encoding, &[b"\xef\xbb\xbfa", b"b\r"]), [true, false]);
+        assert_eq!(said(&mut encoding, &[b"a\r", b"b\r"]), [true, false]);
+        assert_eq!(said(&mut encoding, &[b"c\r"]), [false]);
+        assert_eq!(said(&mut Encoding::new(true), &[b"\xef\xbb\xbfa\r", b"b\r"]), [false, false]);
+    }
+
+    #[test]
+    fn text_of_two_bytes_a_letter_is_refused_by_name() {
+        for first in [b"\xff\xfea\0".as_slice(), b"\xfe\xff\0a"] {
+            let failure = Encoding::new(false).look(first).unwrap_err();
+            assert!(format!("{failure:?}").contains("UTF-16"), "{failure:?}");
+            assert_eq!(Encoding::new(true).look(first), Ok(None));
+        }
+        let mut encoding = Encoding::new(false);
+        assert_eq!(said(&mut encoding, &[b"a", b"\xff\xfe"]), [false, false], "only where a file begins");
+    }
+}

@@ -1,0 +1,423 @@
+//! `topic produce`: lines to records, until each has its acknowledgement.
+
+mod arguments;
+mod encoding;
+mod exported;
+mod input;
+mod limits;
+mod outstanding;
+mod record;
+mod report;
+mod splitter;
+mod transaction;
+mod typed;
+
+use std::io::{IsTerminal, stdin, stdout};
+use std::time::Duration;
+
+use ringmain_client::{
+    Acks, AppendError, Client, ClientError, Delivered, PendingDelivery, ProduceRecord, Producer,
+    ProducerConfig, Transaction,
+};
+use ringmain_wire::ids::PartitionIndex;
+use tokio::time::Interval;
+
+pub(crate) use self::arguments::ProduceArguments;
+use ringmain_wire::plural::{agreeing, counted};
+
+use self::encoding::{BYTE_ORDER_MARK, Encoding};
+use self::exported::{ImportedRecord, Lines};
+use self::input::{Input, Piece};
+use self::limits::{BatchLimit, record_bytes};
+use self::outstanding::Outstanding;
+use self::record::{BorrowedHeaders, RecordRules};
+use self::report::Report;
+use self::splitter::{Splitter, TooLong};
+use self::typed::looks_like_record;
+use super::unknown::explain;
+use crate::clock;
+use crate::common::Format;
+use crate::failure::{Failure, note};
+use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
+use crate::session::{Interrupts, telling_of_silence, with_client};
+
+/// How long each record may take, retries over restarts of the broker included, unless told otherwise.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(120);
+/// How long an interrupted command waits for what is on its way.
+const INTERRUPTED_AT_MOST: Duration = Duration::from_secs(5);
+/// Short enough for people who type, long enough to fill batches from a pipe.
+const LINGER: Duration = Duration::from_millis(5);
+/// The largest record, and so the longest line.
+const RECORD_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// So many lines are looked at for records that would become values: a number or a comment may stand in front of them.
+const GUESSES: u32 = 1_000;
+/// The longest line that may be an exported record: some letters are six in JSON, and each header has names for its parts.
+const EXPORTED_BYTES_MAX: usize = 8 * RECORD_BYTES_MAX;
+/// Memory for records on their way.
+const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Produces all input.
+pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Failure> {
+    if arguments.report && arguments.acks() == Acks::None {
+        return Err(Failure::usage(
+            "--report prints what was acknowledged, but --acks 0 asks for no acknowledgement",
+        ));
+    }
+    if arguments.transactional_id.is_some() && arguments.acks() != Acks::All {
+        return Err(Failure::usage("--transactional-id goes with --acks all only"));
+    }
+    let report = if arguments.report { Some(Report::new(format)?) } else { None };
+    let rules = arguments.rules();
+    let headers = rules.borrow_headers();
+    with_client(&arguments.broker, async |client| {
+        let mut pieces = input::open(&arguments.files)?;
+        let limit = find_limit(&client, arguments).await?;
+        let mut holder = None;
+        let mut transaction = None;
+        if let Some(id) = &arguments.transactional_id {
+            let timeout = arguments.transaction_timeout.unwrap_or(transaction::TIMEOUT_DEFAULT);
+            let producer =
+                client.transactional_producer(id, timeout, producer_config(arguments, limit)).await?;
+            transaction = Some(holder.insert(producer).begin().await?);
+        }
+        let mut production = Production {
+            transaction,
+            topic: &arguments.topic,
+            limit,
+            producer: client.producer(producer_config(arguments, limit)),
+            rules: &rules,
+            headers: &headers,
+            lines: arguments.lines(),
+            guesses_left: if arguments.lines() == Lines::Unseen { GUESSES } else { 0 },
+            line: 0,
+            encoding: Encoding::new(arguments.has_delimiter()),
+            outstanding: Outstanding::new(),
+            report,
+            format,
+            interrupts: Interrupts::listen()?,
+            // Whoever types, or reads the report, is not to be disturbed.
+            progress: Progress::new(!(stdin().is_terminal() || arguments.report && stdout().is_terminal())),
+            progress_due: tokio::time::interval(PROGRESS_EVERY),
+            input_bytes: input::known_bytes(&arguments.files),
+            read_bytes: 0,
+            taken: 0,
+            landed: 0,
+        };
+        Interrupts::end_in_time()?;
+        let may_be_exported = match arguments.lines() {
+            Lines::Records => true,
+            lines => format == Format::Json && lines == Lines::Unseen,
+        };
+        let line_bytes_max = if may_be_exported { EXPORTED_BYTES_MAX } else { RECORD_BYTES_MAX };
+        let splitter = Splitter::new(arguments.delimiter(), line_bytes_max);
+        let work = async {
+            let ending = match production.read(&mut pieces, splitter).await {
+                Ok(()) => Ending::InputDone,
+                Err(ending) => ending,
+            };
+            match production.transaction.take() {
+                Some(transaction) => production.conclude(transaction, ending).await,
+                None => production.settle(ending).await,
+            }
+        };
+        telling_of_silence(&client, format, work).await
+    })
+}
+
+/// What the topic takes; asked before the first line is read: whoever types should hear of a wrong name at once.
+async fn find_limit(client: &Client, arguments: &ProduceArguments) -> Result<BatchLimit, Failure> {
+    let described = match client.describe_topic(&arguments.topic).await {
+        Ok(described) => described,
+        Err(error) => return Err(explain(client, &arguments.topic, error).await),
+    };
+    if let Some(partition) = arguments.partition {
+        client.topic(&arguments.topic).await?.partition(PartitionIndex(partition))?;
+    }
+    Ok(BatchLimit::of(&described))
+}
+
+fn producer_config(arguments: &ProduceArguments, limit: BatchLimit) -> ProducerConfig {
+    ProducerConfig {
+        acks: arguments.acks(),
+        codec: arguments.codec(),
+        linger: LINGER,
+        batch_bytes: ProducerConfig::default().batch_bytes.min(limit.records_bytes_max()),
+        record_bytes_max: RECORD_BYTES_MAX,
+        buffer_bytes_max: BUFFER_BYTES_MAX,
+        // Beside a transaction the ordinary producer is idle, and needs no id.
+        idempotent: arguments.transactional_id.is_none(),
+        delivery_timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
+    }
+}
+
+/// Why nothing more is read.
+enum Ending {
+    InputDone,
+    Interrupted,
+    Failed(Failure),
+}
+
+/// What is remembered of a record on its way.
+struct Sent {
+    /// Which record of the input it is, from 1.
+    number: u64,
+    /// Its length: key, value and headers.
+    bytes: usize,
+    /// Its value, where that has to be reported.
+    reported: Option<Option<Vec<u8>>>,
+}
+
+/// A record's outcome.
+type Outcome = (Result<Delivered, ClientError>, Sent);
+
+/// One run of the command.
+struct Production<'a> {
+    topic: &'a str,
+    limit: BatchLimit,
+    producer: Producer,
+    /// Takes the records in place of the producer.
+    transaction: Option<Transaction<'a>>,
+    rules: &'a RecordRules,
+    headers: &'a BorrowedHeaders<'a>,
+    lines: Lines,
+    /// Lines that are still looked at for records that nobody has announced.
+    guesses_left: u32,
+    /// Which line it is, from 1.
+    line: u64,
+    encoding: Encoding,
+    outstanding: Outstanding<PendingDelivery, Sent>,
+    report: Option<Report>,
+    format: Format,
+    interrupts: Interrupts,
+    progress: Progress,
+    progress_due: Interval,
+    /// Of all input, where that is known.
+    input_bytes: Option<u64>,
+    read_bytes: u64,
+    /// Records that the producer took.
+    taken: u64,
+    /// Those of them that were acknowledged.
+    landed: u64,
+}
+
+impl Production<'_> {
+    /// Reads to the end, or to the first failure.
+    async fn read(&mut self, pieces: &mut Input, mut splitter: Splitter) -> Result<(), Ending> {
+        let mut stdout_closed = std::pin::pin!(stdout_closed());
+        loop {
+            tokio::select! {
+                biased;
+                () = self.interrupts.next() => return Err(Ending::Interrupted),
+                () = &mut stdout_closed, if self.report.is_some() => {
+                    return Err(Ending::Failed(Failure::StdoutClosed));
+                }
+                _ = self.progress_due.tick() => self.show_progress(),
+                outcome = self.outstanding.next() => self.book(outcome)?,
+                ending = transaction::failed(self.transaction.as_ref()) => return Err(ending),
+                piece = pieces.recv() => match piece {
+                    Some(Piece::Bytes(bytes)) => {
+                        self.read_bytes += bytes.len() as u64;
+                        splitter.push(&bytes);
+                        while let Some(line) = splitter.next().map_err(|TooLong| self.too_long())? {
+                            self.take(line).await?;
+                        }
+                    }
+                    Some(Piece::EndOfFile) => {
+                        if let Some(line) = splitter.finish() {
+                            self.take(line).await?;
+                        }
+                        self.encoding.begin_file();
+                    }
+                    Some(Piece::Failed(failure)) => return Err(Ending::Failed(failure)),
+                    None => return Ok(()),
+                },
+            }
+        }
+    }
+
+    /// Makes a record of one line, and sends it.
+    async fn take(&mut self, line: &[u8]) -> Result<(), Ending> {
+        self.line += 1;
+        if self.lines == Lines::Unseen {
+            self.lines = self.judge_first(line);
+        }
+        let record = match self.lines {
+            Lines::Exported if line.trim_ascii().is_empty() => return Ok(()),
+            Lines::Exported => {
+                Some(ImportedRecord::parse(line).map_err(|problem| self.not_exported(&problem))?)
+            }
+            Lines::Records => match ImportedRecord::read(line).map_err(|problem| self.no_record(&problem))? {
+                None => return Ok(()),
+                record => record,
+            },
+            Lines::Plain | Lines::Unseen => None,
+        };
+        if let Some(record) = record {
+            let headers = record.borrow_headers();
+            return self.send(&record.record(self.rules.partition, &headers, clock::now())).await;
+        }
+        if self.guesses_left > 0 {
+            self.guesses_left -= 1;
+            if looks_like_record(line) {
+                self.guesses_left = 0;
+                let words = "the input looks like records in JSON, and each line of it becomes a value as it is; --input json makes \
+                             records of them, and --input lines says that this is meant";
+                note(self.format, "input", words);
+            }
+        }
+        if let Some(words) = self.encoding.look(line).map_err(Ending::Failed)? {
+            note(self.format, "input", words);
+        }
+        let (rules, headers) = (self.rules, self.headers);
+        self.send(&rules.record(line, headers, clock::now())).await
+    }
+
+    /// What the lines are, by the first one.
+    fn judge_first(&self, line: &[u8]) -> Lines {
+        let is_exported = self.format == Format::Json && ImportedRecord::parse(line).is_ok();
+        if is_exported { Lines::Exported } else { Lines::Plain }
+    }
+
+    fn no_record(&self, problem: &str) -> Ending {
+        Ending::Failed(Failure::failed("input", format!("line {} is no record: {problem}", self.line)))
+    }
+
+    fn not_exported(&self, problem: &str) -> Ending {
+        let number = self.taken + 1;
+        let message =
+            format!("record {number} is none of `topic consume --format json`, as the first is: {problem}");
+        Ending::Failed(Failure::failed("input", message))
+    }
+
+    /// Gives one record to the producer, booking outcomes meanwhile.
+    async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), Ending> {
+        let (number, bytes) = (self.taken + 1, record_bytes(record));
+        if self.transaction.is_some() {
+            return self.send_in_transaction(record, bytes).await;
+        }
+        let pending = loop {
+            match self.producer.try_send(self.topic, record) {
+                Ok(pending) => break pending,
+                Err(AppendError::Refused(error)) => return Err(self.refused(error, number, bytes)),
+                Err(AppendError::Full | AppendError::AwaitingMetadata) => {}
+            }
+            tokio::select! {
+                biased;
+                () = self.interrupts.next() => return Err(Ending::Interrupted),
+                _ = self.progress_due.tick() => self.show_progress(),
+                // Makes room.
+                outcome = self.outstanding.next() => self.book(outcome)?,
+                sent = self.producer.send(self.topic, record) => {
+                    break sent.map_err(|error| self.refused(error, number, bytes))?;
+                }
+            }
+        };
+        let reported = self.report.is_some().then(|| record.value.map(<[u8]>::to_vec));
+        self.taken += 1;
+        self.outstanding.push(pending, Sent { number, bytes, reported });
+        while let Some(outcome) = self.outstanding.take() {
+            self.book(outcome)?;
+        }
+        Ok(())
+    }
+
+    fn book(&mut self, (outcome, sent): Outcome) -> Result<(), Ending> {
+        let Sent { number, bytes, reported } = sent;
+        let delivered = outcome.map_err(|error| self.refused(error, number, bytes))?;
+        self.landed += 1;
+        if let (Some(report), Some(value)) = (&mut self.report, reported)
+            && let Err(failure) = report.write(&delivered, value.as_deref())
+        {
+            // Said once; what is on its way still lands.
+            self.report = None;
+            return Err(Ending::Failed(failure));
+        }
+        Ok(())
+    }
+
+    fn refused(&self, error: ClientError, number: u64, bytes: usize) -> Ending {
+        Ending::Failed(self.limit.explain(self.topic, number, bytes, error))
+    }
+
+    /// Waits for what is on its way, and says how it went.
+    async fn settle(mut self, mut ending: Ending) -> Result<(), Failure> {
+        let read_all = matches!(ending, Ending::InputDone);
+        if !matches!(ending, Ending::Interrupted)
+            && let Err(later) = self.collect().await
+        {
+            // What failed first is what has to be told; a closed stdout is no failure.
+            let told = matches!(&ending, Ending::Failed(failure) if *failure != Failure::StdoutClosed);
+            if !told || matches!(later, Ending::Interrupted) {
+                ending = later;
+            }
+        }
+        if matches!(ending, Ending::Interrupted) {
+            // Late, interrupted again or failed: the numbers say it.
+            let _ = tokio::time::timeout(INTERRUPTED_AT_MOST, self.collect()).await;
+        }
+        let (landed, taken) = (self.landed, self.taken);
+        let records = counted(taken, "record");
+        match ending {
+            Ending::InputDone => Ok(()),
+            Ending::Interrupted => {
+                let failure =
+                    Failure::failed("interrupted", format!("interrupted: {landed} of {records} landed"));
+                Err(if landed < taken { failure.hint("the others may have landed, too") } else { failure })
+            }
+            Ending::Failed(Failure::StdoutClosed) if read_all && landed == taken => {
+                Err(Failure::StdoutClosed)
+            }
+            // Nobody wants the report any more, but the records are wanted.
+            Ending::Failed(Failure::StdoutClosed) => {
+                let rest = if read_all { "" } else { ", no more were read" };
+                let were = agreeing(landed, "was", "were");
+                let message =
+                    format!("stdout was closed: {landed} of {records} read {were} acknowledged{rest}");
+                Err(Failure::failed("stdout_closed", message))
+            }
+            Ending::Failed(failure) => {
+                Err(failure.followed_by(&format!("; {landed} of {records} landed, no more were read")))
+            }
+        }
+    }
+
+    /// Until nothing is on its way. The first failure is returned at the end, an interrupt at once.
+    async fn collect(&mut self) -> Result<(), Ending> {
+        let mut collected = Ok(());
+        while self.outstanding.len() > 0 {
+            tokio::select! {
+                biased;
+                () = self.interrupts.next() => return Err(Ending::Interrupted),
+                _ = self.progress_due.tick() => self.show_progress(),
+                outcome = self.outstanding.next() => {
+                    let booked = self.book(outcome);
+                    if collected.is_ok() {
+                        collected = booked;
+                    }
+                }
+            }
+        }
+        collected
+    }
+
+    fn show_progress(&self) {
+        let Self { topic, landed, taken, .. } = self;
+        let read = bar(self.read_bytes, self.input_bytes);
+        let records = counted(*taken, "record");
+        if self.transaction.is_some() {
+            return self.progress.show(&format!("{topic}: {records} in the transaction{read}"));
+        }
+        self.progress.show(&format!("{topic}: {landed} of {records} acknowledged{read}"));
+    }
+
+    fn too_long(&self) -> Ending {
+        let number = self.taken + 1;
+        Ending::Failed(
+            Failure::failed(
+                "message_too_large",
+                format!("record {number} is longer than {RECORD_BYTES_MAX} bytes"),
+            )
+            .hint("if its end was not recognised: -D names what ends a record"),
+        )
+    }
+}

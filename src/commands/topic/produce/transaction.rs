@@ -1,0 +1,103 @@
+//! `--transactional-id`: all input is one transaction.
+
+use std::time::Duration;
+
+use ringmain_client::{ClientError, ProduceRecord, Transaction, TransactionErrorCode};
+use ringmain_wire::plural::counted;
+
+use super::{Ending, INTERRUPTED_AT_MOST, Production};
+use crate::failure::Failure;
+
+/// How long the transaction may be open unless told otherwise.
+pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+/// Ctrl-C also ends whoever writes the input, and the end of the input may be noticed first.
+const SIGNAL_HEARD_WITHIN: Duration = Duration::from_millis(5);
+
+impl Production<'_> {
+    /// Gives one record of `bytes` to the transaction.
+    pub(super) async fn send_in_transaction(
+        &mut self,
+        record: &ProduceRecord<'_>,
+        bytes: usize,
+    ) -> Result<(), Ending> {
+        let transaction = self.transaction.as_mut().expect("asked only where there is one");
+        let sent = tokio::select! {
+            biased;
+            sent = transaction.send(self.topic, record) => sent,
+            () = self.interrupts.next() => return Err(Ending::Interrupted),
+        };
+        sent.map_err(|error| match error {
+            ClientError::Transaction { .. } => Ending::Failed(explain(error)),
+            _ => self.refused(error, self.taken + 1, bytes),
+        })?;
+        self.taken += 1;
+        Ok(())
+    }
+
+    /// Commits at the end of the input, else aborts, and says how it went.
+    pub(super) async fn conclude(
+        mut self,
+        mut transaction: Transaction<'_>,
+        mut ending: Ending,
+    ) -> Result<(), Failure> {
+        if matches!(ending, Ending::InputDone) {
+            let stored =
+                async { tokio::join!(transaction.flush(), tokio::time::sleep(SIGNAL_HEARD_WITHIN)).0 };
+            ending = tokio::select! {
+                biased;
+                () = self.interrupts.next() => Ending::Interrupted,
+                stored = stored => stored.map_or_else(|error| Ending::Failed(explain(error)), |()| Ending::InputDone),
+            };
+        }
+        let aborted = format!("; the transaction is aborted with its {}", counted(self.taken, "record"));
+        let failure = match ending {
+            Ending::InputDone => return self.commit(transaction, &aborted).await,
+            Ending::Interrupted => Failure::failed("interrupted", "interrupted"),
+            Ending::Failed(failure) => failure,
+        };
+        let failure = failure.followed_by(&aborted);
+        match tokio::time::timeout(INTERRUPTED_AT_MOST, transaction.abort()).await {
+            Ok(Ok(()) | Err(ClientError::Transaction { code: TransactionErrorCode::Fenced, .. })) => Err(failure),
+            _ => Err(failure.hint(
+                "the broker has not confirmed that: readers may wait until its time-out, or `ringmain txn abort`",
+            )),
+        }
+    }
+
+    async fn commit(&mut self, transaction: Transaction<'_>, aborted: &str) -> Result<(), Failure> {
+        let unknown = tokio::select! {
+            biased;
+            committed = transaction.commit() => match committed {
+                Ok(()) => return Ok(()),
+                Err(error @ ClientError::CommitUnknown { .. }) => Failure::from(error),
+                Err(error @ ClientError::Transaction { .. }) => return Err(explain(error).followed_by(aborted)),
+                // Then the abort may have been refused, too.
+                Err(error) => return Err(Failure::from(error).followed_by("; nothing of the transaction counts, and it may be open until its time-out")),
+            },
+            () = self.interrupts.next() => {
+                Failure::failed("commit_unknown", "interrupted: the transaction may or may not be committed")
+            }
+        };
+        Err(unknown.hint("see `ringmain txn describe` before you repeat it"))
+    }
+}
+
+/// Waits until the transaction has failed, if there is one.
+pub(super) async fn failed(transaction: Option<&Transaction<'_>>) -> Ending {
+    match transaction {
+        Some(transaction) => Ending::Failed(explain(transaction.failed().await)),
+        None => std::future::pending().await,
+    }
+}
+
+fn explain(error: ClientError) -> Failure {
+    match &error {
+        ClientError::Transaction { id, code: TransactionErrorCode::Fenced, .. } => {
+            let words =
+                format!("the time-out of {id:?} is over, or somebody else has taken the id or ended it");
+            Failure::failed("fenced", words)
+                .hint("if it was the time-out, --transaction-timeout gives more time")
+        }
+        _ => error.into(),
+    }
+}

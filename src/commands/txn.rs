@@ -1,0 +1,124 @@
+//! `ringmain txn …`.
+
+use clap::{Args, Subcommand};
+use ringmain_admin::consumers::age;
+use ringmain_admin::documents::{AbortedDocument, TransactionDocument, TransactionsDocument};
+use ringmain_client::{ClientError, TransactionErrorCode};
+
+use super::failure::Failure;
+use super::output::{Table, write_document, write_text};
+use super::session::with_client;
+use crate::common::{BrokerArguments, Format};
+
+#[derive(Debug, Subcommand)]
+pub enum TxnVerb {
+    /// List the transactional ids, and how their last transactions stand.
+    #[command(after_help = "\
+Examples:
+  ringmain txn list
+  ringmain txn list --open   # those that hold readers back")]
+    List(ListArguments),
+    /// Show a transactional id: its producer, and the partitions of its open transaction.
+    #[command(after_help = "\
+Examples:
+  ringmain txn describe billing-1
+  ringmain txn describe billing-1 --format json")]
+    Describe(IdArguments),
+    /// Abort an open transaction, and fence its producer.
+    #[command(after_help = "\
+Example:
+  ringmain txn abort billing-1
+
+Nobody who reads committed records gets any of it. Its producer has to be started again.")]
+    Abort(IdArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct ListArguments {
+    /// Only those whose transactions have not ended everywhere.
+    #[arg(long)]
+    open: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct IdArguments {
+    /// The transactional id.
+    id: String,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Runs one of them.
+pub fn run(verb: &TxnVerb, format: Format) -> Result<(), Failure> {
+    match verb {
+        TxnVerb::List(arguments) => list(arguments, format),
+        TxnVerb::Describe(arguments) => describe(arguments, format),
+        TxnVerb::Abort(arguments) => abort(arguments, format),
+    }
+}
+
+fn list(ListArguments { open, broker }: &ListArguments, format: Format) -> Result<(), Failure> {
+    let told = with_client(broker, async |client| Ok(client.list_transactions(*open).await?))?;
+    let transactions: Vec<_> = told.into_iter().map(TransactionDocument::new).collect();
+    if format == Format::Json {
+        return write_document(&TransactionsDocument { transactions });
+    }
+    let mut table = Table::new(&["ID", "STATE", ">PRODUCER", ">EPOCH", ">PARTITIONS", ">OPEN"]);
+    for transaction in &transactions {
+        table.row(vec![
+            printable(&transaction.transactional_id),
+            transaction.state.clone(),
+            transaction.producer_id.to_string(),
+            transaction.producer_epoch.to_string(),
+            transaction.partitions.len().to_string(),
+            transaction.open_for().unwrap_or_else(|| "-".to_owned()),
+        ]);
+    }
+    write_text(&table.render())
+}
+
+fn describe(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<(), Failure> {
+    let told = with_client(broker, async |client| client.describe_transaction(id).await.map_err(explain))?;
+    let transaction = TransactionDocument::new(told);
+    if format == Format::Json {
+        return write_document(&transaction);
+    }
+    let mut table = Table::new(&["id", &printable(id)]);
+    let mut row = |name: &str, value: String| table.row(vec![name.to_owned(), value]);
+    row("state", transaction.state.clone());
+    row("producer", format!("{}, epoch {}", transaction.producer_id, transaction.producer_epoch));
+    row("time-out", age(transaction.timeout_ms.into()));
+    if let Some(open_for) = transaction.open_for() {
+        row("open for", open_for);
+        row("partitions", transaction.partition_words(usize::MAX));
+    }
+    write_text(&table.render())
+}
+
+fn abort(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<(), Failure> {
+    with_client(broker, async |client| client.abort_transaction(id).await.map_err(explain))?;
+    match format {
+        Format::Json => write_document(&AbortedDocument { transactional_id: id.clone() }),
+        Format::Text => write_text(&format!("aborted the transaction of {}\n", printable(id))),
+    }
+}
+
+fn explain(error: ClientError) -> Failure {
+    match &error {
+        ClientError::Transaction { code: TransactionErrorCode::UnknownId, .. } => {
+            Failure::from(error).hint("see `ringmain txn list`")
+        }
+        ClientError::Transaction { id, code: TransactionErrorCode::InvalidState, .. } => {
+            Failure::failed("no_open_transaction", format!("transactional id {id:?} has no open transaction"))
+                .hint("`ringmain txn describe` says how its last one has ended")
+        }
+        _ => error.into(),
+    }
+}
+
+/// An id, which any client may have chosen, without what a terminal would obey.
+fn printable(id: &str) -> String {
+    if id.contains(char::is_control) || id.starts_with('>') { format!("{id:?}") } else { id.to_owned() }
+}

@@ -1,0 +1,104 @@
+//! `user create`.
+
+use core::time::Duration;
+
+use clap::Args;
+use ringmain_access::scram::{Credentials, ITERATIONS_DEFAULT, SALT_SEED_BYTES, salt};
+use ringmain_access::users::AlterUser;
+use ringmain_admin::documents::UserDocument;
+use ringmain_client::scram::Mechanism;
+
+use super::acls;
+use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
+use crate::encryption::TlsArguments;
+use crate::failure::Failure;
+use crate::login::LoginArguments;
+use crate::output::{write_document, write_text};
+use crate::password;
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain user create billing --password-file billing.password
+  ringmain user create admin --super --password-file - < admin.password
+  ringmain user create CN=admin --super --no-password   # has a certificate")]
+pub struct CreateArguments {
+    /// Its name.
+    #[arg(value_name = "USER")]
+    name: String,
+    /// The file whose first line is the password; - reads it from stdin.
+    #[arg(long, value_name = "FILE", required_unless_present = "no_password")]
+    password_file: Option<String>,
+    /// It shows a certificate, and cannot log in with a password. Only with --super: without that right, there is nothing to be created.
+    #[arg(long, conflicts_with = "password_file", requires = "is_super")]
+    no_password: bool,
+    /// It may do everything.
+    #[arg(long = "super")]
+    is_super: bool,
+    /// Native address of the broker, or several separated by commas.
+    #[arg(long, env = "RINGMAIN_BROKER", default_value = "127.0.0.1:7092", value_name = "ADDR[,ADDR…]", value_parser = parse_brokers)]
+    broker: String,
+    /// How long to wait for anything, in seconds or with a unit (500ms, 2m) [default: 30].
+    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    tls: TlsArguments,
+    /// The user to log in as, where the broker asks for that.
+    #[arg(long, env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
+    user: Option<String>,
+    /// The file with the password of that one: --password-file has the new user's.
+    #[arg(long, env = "RINGMAIN_PASSWORD_FILE", value_name = "FILE", help_heading = "Login")]
+    user_password_file: Option<String>,
+}
+
+impl CreateArguments {
+    fn broker(&self) -> BrokerArguments {
+        let login =
+            LoginArguments { user: self.user.clone(), password_file: self.user_password_file.clone() };
+        BrokerArguments { broker: self.broker.clone(), timeout: self.timeout, tls: self.tls.clone(), login }
+    }
+}
+
+/// Creates a user. The password stays here: the broker is given what checks it.
+pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Failure> {
+    if let (Some(user), None) = (&arguments.user, &arguments.user_password_file)
+        && !user.is_empty()
+    {
+        let words = format!("nothing says where the password of user {user:?} is, who is to log in");
+        return Err(
+            Failure::usage(words).hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE")
+        );
+    }
+    let login = |mechanism, password: &str| {
+        let seed: [u8; SALT_SEED_BYTES] = password::draw()?;
+        let kept = Credentials::of_password(mechanism, password, salt(seed), ITERATIONS_DEFAULT);
+        Ok((mechanism, Some(kept.expect("as many rounds are allowed"))))
+    };
+    let logins = match arguments.password_file.as_deref().map(password::read).transpose()? {
+        Some(password) => {
+            let logins = Mechanism::ALL.into_iter().map(|mechanism| login(mechanism, &password));
+            logins.collect::<Result<Vec<_>, Failure>>()?
+        }
+        None => Vec::new(),
+    };
+    let mechanisms: Vec<Mechanism> = logins.iter().map(|(mechanism, _)| *mechanism).collect();
+    let alter = AlterUser {
+        name: arguments.name.clone(),
+        is_new: true,
+        is_super: Some(arguments.is_super),
+        logins,
+        ..AlterUser::default()
+    };
+    let all_acls = with_client(&arguments.broker(), async |client| {
+        client.alter_user(alter.request()).await?;
+        Ok(acls::list_for_note(&client, format).await)
+    })?;
+    acls::note_inherited(format, &arguments.name, &acls::of_user(&all_acls, &arguments.name));
+    match format {
+        Format::Json => {
+            write_document(&UserDocument::new(arguments.name.clone(), arguments.is_super, mechanisms))
+        }
+        Format::Text => write_text(&format!("created {}\n", arguments.name)),
+    }
+}

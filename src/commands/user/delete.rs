@@ -1,0 +1,88 @@
+//! `user delete`.
+
+use clap::Args;
+use ringmain_admin::documents::DeletedUsersDocument;
+use ringmain_client::{Client, ClientError};
+use ringmain_metadata::permissions::CHANGED_MAX;
+use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
+use ringmain_wire::native::users::{AlterUserRequest, LoginChange, UserDescription};
+
+use super::acls;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain user delete billing --with-acls
+  ringmain user delete billing-test-1 billing-test-2")]
+pub struct DeleteArguments {
+    /// Their names.
+    #[arg(required = true, value_name = "USER")]
+    users: Vec<String>,
+    /// Also remove the permissions that name them. Otherwise the next user of the same name inherits those.
+    #[arg(long)]
+    with_acls: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Deletes users one after the other; the first that is not there ends it.
+pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Failure> {
+    let mut deleted = Vec::new();
+    let ended = with_client(&arguments.broker, async |client| {
+        let known = client.list_users().await?;
+        let all_acls = if arguments.with_acls {
+            client.list_acls().await?.acls
+        } else {
+            acls::list_for_note(&client, format).await
+        };
+        for name in &arguments.users {
+            let Some(user) = known.iter().find(|user| user.name == *name) else {
+                let words = format!("there is no user {name:?}");
+                return Err(
+                    Failure::passed_on(EXIT_FAILED, "unknown_user", &words).hint("see `ringmain user list`")
+                );
+            };
+            delete(&client, user).await?;
+            deleted.push(name.clone());
+            let own_acls = acls::of_user(&all_acls, name);
+            if arguments.with_acls {
+                remove_acls(&client, &own_acls).await?;
+            } else {
+                acls::note_kept(format, name, &own_acls);
+            }
+            if format == Format::Text {
+                write_text(&format!("deleted {name}\n"))?;
+            }
+        }
+        Ok(())
+    });
+    // Also where another one could not go.
+    if format == Format::Json && !deleted.is_empty() {
+        write_document(&DeletedUsersDocument { users: deleted })?;
+    }
+    ended
+}
+
+/// Removes ACLs after their user is gone: the other order would lift its bans for a moment, and for good if it could not be deleted.
+async fn remove_acls(client: &Client, acls: &[AclEntry]) -> Result<(), ClientError> {
+    for remove in acls.chunks(CHANGED_MAX) {
+        client
+            .alter_acls(AlterAclsRequest { remove: remove.to_vec(), ..AlterAclsRequest::default() })
+            .await?;
+    }
+    Ok(())
+}
+
+/// Takes all from a user that it has.
+async fn delete(client: &Client, user: &UserDescription) -> Result<(), ClientError> {
+    let gone = |mechanism| LoginChange { mechanism, kept: None };
+    let logins = user.logins.iter().map(|login| gone(login.mechanism)).collect();
+    let name = user.name.clone();
+    client
+        .alter_user(AlterUserRequest { name, is_super: Some(false), logins, ..AlterUserRequest::default() })
+        .await
+}

@@ -1,0 +1,33 @@
+//! `ringmain user …`.
+
+mod acls;
+mod create;
+mod delete;
+mod list;
+
+use clap::Subcommand;
+
+use self::create::CreateArguments;
+use self::delete::DeleteArguments;
+use self::list::ListArguments;
+use super::failure::Failure;
+use crate::common::Format;
+
+#[derive(Debug, Subcommand)]
+pub enum UserVerb {
+    /// Create a user who logs in with a password.
+    Create(CreateArguments),
+    /// List the users, and how they log in.
+    List(ListArguments),
+    /// Delete users.
+    Delete(DeleteArguments),
+}
+
+/// Runs one of them.
+pub fn run(verb: &UserVerb, format: Format) -> Result<(), Failure> {
+    match verb {
+        UserVerb::Create(arguments) => create::run(arguments, format),
+        UserVerb::List(arguments) => list::run(arguments, format),
+        UserVerb::Delete(arguments) => delete::run(arguments, format),
+    }
+}

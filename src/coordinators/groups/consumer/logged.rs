@@ -1,0 +1,287 @@
+//! What the log knows of a group: records of what has changed, and the group out of them again.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ringmain_metadata::coordinator_settings::OwnTimes;
+
+use super::{ConsumerGroup, HeldSince, Member, Partitions, Step};
+use crate::groups::context::Context;
+use crate::groups::journal::Then;
+use crate::groups::record::{ConsumerRecord, Record};
+use crate::groups::{ClassicMember, Name};
+
+/// What a member says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Subscriber {
+    /// The id that it keeps over restarts.
+    pub(in crate::groups) instance: Option<String>,
+    pub(in crate::groups) rack: Option<String>,
+    pub(in crate::groups) client_id: String,
+    pub(in crate::groups) client_host: String,
+    /// The user that it has logged in as, if it has.
+    pub(in crate::groups) user: Option<Name>,
+    pub(in crate::groups) topics: BTreeSet<String>,
+    pub(in crate::groups) pattern: Option<String>,
+    /// So long it may take to give partitions back.
+    pub(in crate::groups) rebalance_timeout: Duration,
+    pub(in crate::groups) assignor: Option<String>,
+    /// Of a member of the classic protocol.
+    pub(in crate::groups) classic: Option<ClassicMember>,
+}
+
+/// Where a member stands.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Current {
+    pub(in crate::groups) epoch: i32,
+    pub(in crate::groups) epoch_before: i32,
+    pub(in crate::groups) step: Step,
+    pub(in crate::groups) assigned: Partitions,
+    pub(in crate::groups) revoking: Partitions,
+    pub(in crate::groups) held_since: HeldSince,
+}
+
+/// What has changed and is not written down.
+#[derive(Debug, Default)]
+pub(super) struct Unlogged {
+    /// That no generation of the classic protocol goes on. All of the group stands behind that: nothing in front counts.
+    generation: bool,
+    pub(super) epoch: bool,
+    pub(super) target_epoch: bool,
+    members: BTreeMap<Name, Parts>,
+    gone: BTreeSet<Name>,
+}
+
+/// Of a member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Parts {
+    pub(super) about: bool,
+    pub(super) target: bool,
+    pub(super) current: bool,
+}
+
+impl Unlogged {
+    pub(super) fn member(&mut self, id: &Name) -> &mut Parts {
+        self.members.entry(id.clone()).or_default()
+    }
+
+    /// A member that is new under this id.
+    pub(super) fn all_of(&mut self, id: &Name) {
+        self.gone.remove(id);
+        *self.member(id) = Parts { about: true, target: true, current: true };
+    }
+
+    pub(super) fn gone(&mut self, id: &Name) {
+        self.members.remove(id);
+        self.gone.insert(id.clone());
+    }
+}
+
+impl Member {
+    pub(super) fn current(&self) -> Current {
+        Current {
+            epoch: self.epoch,
+            epoch_before: self.epoch_before,
+            step: self.step,
+            assigned: self.assigned.clone(),
+            revoking: self.revoking.clone(),
+            held_since: self.held_since.clone(),
+        }
+    }
+}
+
+impl ConsumerGroup {
+    /// Writes down what has changed, all of it or nothing.
+    pub(super) fn write_down(&mut self, cx: &mut Context<'_>) {
+        let Unlogged { generation, epoch, target_epoch, members, gone } = core::mem::take(&mut self.unlogged);
+        let mut records = Vec::new();
+        // What members held who are gone is free before others have it.
+        records.extend(gone.iter().flat_map(end_of));
+        if epoch {
+            records.push(ConsumerRecord::Epoch(Some(self.epoch)));
+        }
+        for (id, parts) in members {
+            let Some(member) = self.members.get(&id) else { continue };
+            if parts.about {
+                let about = Some(member.about.clone());
+                records.push(ConsumerRecord::Member { member: id.clone(), about });
+            }
+            if parts.target {
+                let partitions = Some(Partitions::clone(&member.target));
+                records.push(ConsumerRecord::Target { member: id.clone(), partitions });
+            }
+            if parts.current {
+                let current = Some(member.current());
+                records.push(ConsumerRecord::Current { member: id, current });
+            }
+        }
+        if target_epoch {
+            records.push(ConsumerRecord::TargetEpoch(Some(self.target_epoch)));
+        }
+        if !records.is_empty() {
+            let group = &self.name;
+            let end = generation.then(|| Record::Group { group: group.clone(), generation: None });
+            let records = records.into_iter().map(|record| Record::Consumer { group: group.clone(), record });
+            cx.out.journal.push(cx.now.wall, end.into_iter().chain(records).collect(), Then::Nothing);
+        }
+    }
+
+    /// Has all of the group written down with the next change, as for a log that knows it as something else.
+    pub(in crate::groups) fn forget_log(&mut self) {
+        self.unlogged.generation = true;
+        self.unlogged.epoch = true;
+        self.unlogged.target_epoch = true;
+        self.members.keys().for_each(|id| self.unlogged.all_of(id));
+    }
+
+    /// The log has not taken this: it is written again, as it is then.
+    pub(in crate::groups) fn handle_refused(&mut self, record: &ConsumerRecord) {
+        let (id, part): (_, fn(&mut Parts) -> &mut bool) = match record {
+            ConsumerRecord::Epoch(_) => return self.unlogged.epoch = true,
+            ConsumerRecord::TargetEpoch(_) => return self.unlogged.target_epoch = true,
+            ConsumerRecord::Member { member, .. } => (member, |parts| &mut parts.about),
+            ConsumerRecord::Target { member, .. } => (member, |parts| &mut parts.target),
+            ConsumerRecord::Current { member, .. } => (member, |parts| &mut parts.current),
+        };
+        if self.members.contains_key(id) {
+            *part(self.unlogged.member(id)) = true;
+        } else {
+            self.unlogged.gone(id);
+        }
+    }
+
+    /// All that has to be written for the log to hold nothing of a group without members.
+    pub(in crate::groups) fn tombstones(&self) -> impl Iterator<Item = Record> + '_ {
+        // The log may have refused that the last ones are gone.
+        let members = self.unlogged.gone.iter().flat_map(end_of);
+        let members = members.map(|record| Record::Consumer { group: self.name.clone(), record });
+        members.chain(end_of_group(&self.name))
+    }
+}
+
+/// All that has to be written for the log to hold no group of this kind, members aside.
+pub(in crate::groups) fn end_of_group(name: &Name) -> [Record; 2] {
+    [ConsumerRecord::TargetEpoch(None), ConsumerRecord::Epoch(None)]
+        .map(|record| Record::Consumer { group: name.clone(), record })
+}
+
+/// All that has to be written for the log to hold nothing of a member.
+fn end_of(id: &Name) -> [ConsumerRecord; 3] {
+    [
+        ConsumerRecord::Current { member: id.clone(), current: None },
+        ConsumerRecord::Target { member: id.clone(), partitions: None },
+        ConsumerRecord::Member { member: id.clone(), about: None },
+    ]
+}
+
+/// The records of one group that were read so far.
+#[derive(Debug, Default)]
+pub(in crate::groups) struct ConsumerRecords {
+    epoch: Option<i32>,
+    target_epoch: i32,
+    members: BTreeMap<Name, Logged>,
+    read: u64,
+}
+
+#[derive(Debug, Default)]
+struct Logged {
+    about: Option<Subscriber>,
+    target: Partitions,
+    current: Current,
+    /// Of its place in the log.
+    number: u64,
+}
+
+impl ConsumerRecords {
+    /// Whether the log holds a group of this kind.
+    pub(in crate::groups) fn is_void(&self) -> bool {
+        self.epoch.is_none() && self.members.is_empty()
+    }
+
+    pub(in crate::groups) fn apply(&mut self, record: ConsumerRecord) {
+        self.read += 1;
+        match record {
+            ConsumerRecord::Epoch(epoch) => self.epoch = epoch,
+            ConsumerRecord::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or(0),
+            ConsumerRecord::Member { member, about: Some(about) } => {
+                self.members.entry(member).or_default().about = Some(about);
+            }
+            ConsumerRecord::Member { member, about: None } => drop(self.members.remove(&member)),
+            ConsumerRecord::Target { member, partitions: Some(partitions) } => {
+                self.members.entry(member).or_default().target = partitions;
+            }
+            ConsumerRecord::Current { member, current: Some(current) } => {
+                let logged = self.members.entry(member).or_default();
+                (logged.current, logged.number) = (current, self.read);
+            }
+            // With the member itself.
+            ConsumerRecord::Target { .. } | ConsumerRecord::Current { .. } => {}
+        }
+    }
+
+    /// The group that they make up; none if there is no such. Its members have their session timeouts from now on to be heard of.
+    pub(in crate::groups) fn restore(
+        self,
+        name: &Name,
+        own_times: OwnTimes,
+        cx: &mut Context<'_>,
+    ) -> Option<ConsumerGroup> {
+        let mut group = ConsumerGroup::new(name.clone(), cx.now.wall, self.epoch?);
+        group.own_times = own_times;
+        // A part of the records may have been refused, and its coordinator gone before they were written again.
+        let epochs = self.members.values().map(|logged| logged.current.epoch).chain([self.target_epoch]);
+        group.epoch = epochs.fold(group.epoch, i32::max);
+        group.target_epoch = self.target_epoch;
+        let mut members: Vec<(Name, Logged)> = self.members.into_iter().collect();
+        // Of two who hold a partition the later one does: the word of the first that it has given it back was not written down.
+        members.sort_by_key(|(_, logged)| core::cmp::Reverse(logged.number));
+        for (id, Logged { about, target, current, .. }) in members {
+            let Some(about) = about else { continue };
+            if about.instance.as_ref().is_some_and(|instance| group.instances.contains_key(instance)) {
+                // Somebody else has its instance id since: that it is gone was not written down.
+                group.unlogged.gone(&id);
+                continue;
+            }
+            let Current { epoch, epoch_before, step, mut assigned, mut revoking, held_since } = current;
+            for partitions in [&mut assigned, &mut revoking] {
+                partitions.retain(|partition| !group.holders.contains_key(partition));
+                group.holders.extend(partitions.iter().map(|&partition| (partition, id.clone())));
+            }
+            if let Some(instance) = &about.instance {
+                group.instances.insert(instance.clone(), id.clone());
+            }
+            let timeout = about.rebalance_timeout;
+            let mut member = Member {
+                interest: group.interests.take(&about),
+                about,
+                epoch,
+                epoch_before,
+                step,
+                assigned,
+                revoking,
+                held_since,
+                target: Arc::new(target),
+                // From now on it has its session timeout to be heard of.
+                ..Member::default()
+            };
+            member.note_held();
+            group.members.insert(id.clone(), member);
+            group.count(&id);
+            group.hear(cx, &id);
+            if step == Step::Revoking {
+                cx.out.timers.set(group.revocation(&id), cx.now.mono + timeout);
+            }
+        }
+        // Whoever has more or less than it is to have was told so after the log had refused another target: all are worked out anew.
+        let target_epoch = group.target_epoch;
+        let is_astray = |member: &Member| {
+            member.epoch > target_epoch || member.is_at(target_epoch) && member.assigned != *member.target
+        };
+        if group.members.values().any(is_astray) {
+            group.epoch += 1;
+            group.unlogged.epoch = true;
+        }
+        Some(group)
+    }
+}

@@ -1,0 +1,454 @@
+//! The coordinator of the groups in one partition of `__consumer_offsets`.
+
+use core::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::PartitionIndex;
+
+use super::commits::Commit;
+use super::context::{Context, Outbox};
+use super::doubts::OffsetPlace;
+use super::group::Group;
+use super::journal::{Append, AppendNumber, Entry, Then};
+use super::member_ids::MemberIds;
+use super::membership::Membership;
+use super::offsets::Offsets;
+use super::pending::Pending;
+use super::record::Record;
+use super::retention::{PendingChange, Sweep};
+use super::timers::Timer;
+use super::topic_log::TopicLog;
+use super::walks::{News, Readers, Walk};
+use super::work::Busy;
+use super::{
+    Answer, Caller, DeleteOffsets, FetchOffsets, GroupError, GroupSummary, ListGroups, Name, Request, Ticket,
+    TopicChange, TopicOffsets, Topics,
+};
+
+/// What expires at the same time is dealt with in pieces of so many timers.
+const TIMERS_AT_ONCE: usize = 100;
+
+/// Answers for the groups of one partition.
+///
+/// After every `handle_*` call, [`poll_append`](Self::poll_append) and [`poll_answer`](Self::poll_answer) say what to do;
+/// [`deadline`](Self::deadline) says when [`handle_time`](Self::handle_time) is wanted. Every ticket is answered once.
+#[derive(Debug)]
+pub struct Coordinator {
+    pub(super) settings: GroupSettings,
+    pub groups: BTreeMap<Name, Group>,
+    pub(super) out: Outbox,
+    pub(super) sweep: Sweep,
+    pub(super) topic_changes: Vec<PendingChange>,
+    /// Offsets of which the log may have others.
+    pub(super) doubts: BTreeSet<OffsetPlace>,
+    pub(super) pending: Pending,
+    /// Groups that may have a leader which does not see when a topic grows.
+    may_miss_growth: BTreeSet<Name>,
+    ids: MemberIds,
+    /// What topics have gone through.
+    topic_log: TopicLog,
+    /// What topics have gone through, on its way through groups.
+    pub(super) walks: VecDeque<Walk>,
+    pub(super) readers: Readers,
+    /// Commits of many offsets, each with some of them to be looked at.
+    pub(super) commits: VecDeque<Commit>,
+    /// What was asked since something long began to take effect.
+    pub(super) behind: Vec<(Ticket, Request)>,
+    /// More has expired than was dealt with at once.
+    pub(super) is_late: bool,
+    /// Groups that go on when there is time.
+    pub(super) busy: Busy,
+    pub(super) may_lack_topics: bool,
+    held_bytes: usize,
+    /// Memory that may be held beyond that.
+    pub(super) room_bytes: usize,
+}
+
+impl Coordinator {
+    /// A coordinator without groups. Ids of members follow from `seed`, which no other coordinator may have.
+    pub fn new(now: Now, settings: GroupSettings, seed: u64) -> Self {
+        let mut out = Outbox::default();
+        out.timers.set(Timer::Retention, now.mono + settings.offsets_retention_check);
+        Self {
+            settings,
+            groups: BTreeMap::new(),
+            out,
+            sweep: Sweep::default(),
+            topic_changes: Vec::new(),
+            doubts: BTreeSet::new(),
+            pending: Pending::default(),
+            may_miss_growth: BTreeSet::new(),
+            ids: MemberIds::new(seed),
+            topic_log: TopicLog::default(),
+            walks: VecDeque::new(),
+            readers: Readers::default(),
+            commits: VecDeque::new(),
+            behind: Vec::new(),
+            is_late: false,
+            busy: Busy::default(),
+            may_lack_topics: false,
+            held_bytes: 0,
+            room_bytes: usize::MAX,
+        }
+    }
+
+    /// Groups that it knows.
+    pub fn groups(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Memory that its groups hold, in bytes.
+    pub fn held_bytes(&self) -> usize {
+        self.held_bytes + self.pending.bytes()
+    }
+
+    /// How much more memory groups may take from now on. At the limit members, groups and offsets are refused that are new.
+    pub fn set_room(&mut self, bytes: usize) {
+        self.room_bytes = bytes;
+    }
+
+    /// Whether others may know another topic of a name than this node does: then it cannot say of which one an offset is.
+    pub fn set_may_lack_topics(&mut self, may_lack_topics: bool) {
+        self.may_lack_topics = may_lack_topics;
+    }
+
+    /// The groups whose names begin with `prefix`, by name, or those of them behind one.
+    pub fn list(&self, prefix: &str, after: Option<&str>) -> impl Iterator<Item = GroupSummary> {
+        let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
+        let groups = self.groups.range::<str, _>((from, Bound::Unbounded));
+        let groups = groups.take_while(move |(name, _)| name.starts_with(prefix));
+        groups.map(|(_, group)| group.summary())
+    }
+
+    /// Someone asks. `topics` are those that there are: offsets of others are not taken.
+    pub fn handle(&mut self, now: Now, ticket: Ticket, request: Request, topics: &dyn Topics) {
+        if self.out.journal.is_settling() {
+            self.behind.push((ticket, request));
+            return;
+        }
+        let Some(request) = self.wait_for_commit(ticket, request) else { return };
+        match request {
+            Request::Join(join) => {
+                if let Err(error) = self.join(now, ticket, join, topics) {
+                    self.answer(ticket, Answer::Join(Err(error)));
+                }
+            }
+            Request::Sync(sync) => {
+                let group = sync.from.group.clone();
+                let known = self.with_group(now, &group, |group, cx| group.sync(cx, topics, ticket, sync));
+                if known.is_none() {
+                    self.answer(ticket, Answer::Sync(Err(GroupError::UnknownMember)));
+                }
+            }
+            Request::Heartbeat(from) => {
+                let heard = self.with_group(now, &from.group, |group, cx| group.heartbeat(cx, &from));
+                self.answer(ticket, Answer::Heartbeat(heard.unwrap_or(Err(GroupError::UnknownMember))));
+            }
+            Request::Leave(leave) => self.leave(now, ticket, leave),
+            Request::Commit(commit) => self.commit(now, ticket, commit, None, topics),
+            Request::CommitInTransaction(enrolment, commit) => {
+                self.commit(now, ticket, commit, Some(enrolment), topics);
+            }
+            Request::EndTransaction(marker) => self.follow_all(now, Then::EndTransaction(ticket, marker)),
+            Request::FetchOffsets(fetch) => {
+                let has_news = self.catch_up(now, &fetch.group, topics);
+                let offsets = self.fetch(&fetch);
+                if offsets.is_ok() {
+                    self.keep_in_use(now, &fetch, topics);
+                }
+                if has_news {
+                    self.follow_all(now, Then::Fetch(ticket, fetch));
+                } else {
+                    self.answer(ticket, Answer::FetchOffsets(offsets));
+                }
+            }
+            Request::DeleteOffsets(delete) => {
+                if let Err(error) = self.delete_offsets(now, ticket, delete) {
+                    self.answer(ticket, Answer::DeleteOffsets(Err(error)));
+                }
+            }
+            Request::Describe(group) => {
+                let group = self.groups.get(group.as_str()).ok_or(GroupError::UnknownGroup);
+                let description = group.map(|group| group.describe(now.mono));
+                self.answer(ticket, Answer::Describe(description));
+            }
+            Request::DescribeConsumers(group) => {
+                let group = self.groups.get(group.as_str()).ok_or(GroupError::UnknownGroup);
+                let description = group.and_then(Group::describe_consumers);
+                self.answer(ticket, Answer::DescribeConsumers(description));
+            }
+            Request::ConsumerHeartbeat(beat) => {
+                if let Err(error) = self.consumer_heartbeat(now, ticket, beat, topics) {
+                    self.answer(ticket, Answer::ConsumerHeartbeat(Err(error)));
+                }
+            }
+            Request::List(ListGroups { prefix, after }) => {
+                let groups = self.list(&prefix, after.as_deref()).collect();
+                self.answer(ticket, Answer::List(Ok(groups)));
+            }
+            Request::Delete(group) => {
+                if let Err(error) = self.delete(now, ticket, &group) {
+                    self.answer(ticket, Answer::Delete(Err(error)));
+                }
+            }
+        }
+        self.settle(now);
+    }
+
+    /// A batch is durable, or could not be stored and never will be.
+    pub fn handle_appended(&mut self, now: Now, number: AppendNumber, result: Result<(), GroupError>) {
+        self.out.journal.handle_appended(number, result);
+        self.settle(now);
+    }
+
+    /// A batch was not durable in time, and may be later. Whoever waits for it is told that it has failed, and so it stays.
+    pub fn handle_timed_out(&mut self, now: Now, number: AppendNumber) {
+        self.out.journal.handle_timed_out(number);
+        self.settle(now);
+    }
+
+    /// People may know of other topics than before. Members who mean them by a pattern are told with their next heartbeats.
+    pub fn handle_permissions(&mut self) {
+        self.topic_log.note_any();
+    }
+
+    /// A topic is gone or has grown.
+    pub fn handle_topic(&mut self, now: Now, change: TopicChange) {
+        self.topic_log.note(change.topic());
+        if matches!(change, TopicChange::Deleted { .. }) {
+            // It was there when their offsets were looked at. Clients ask again, and are told of each.
+            self.refuse_commits(Some(change.topic()), &GroupError::Loading);
+        }
+        let growing = match &change {
+            // It has one partition at least.
+            TopicChange::Created { topic } => Some((topic.clone(), 0..1)),
+            TopicChange::Grown { topic, partitions, .. } => Some((topic.clone(), partitions.clone())),
+            TopicChange::Deleted { .. } => None,
+        };
+        if !matches!(change, TopicChange::Created { .. }) {
+            self.begin_walk(now, News::Change(PendingChange::new(now, change)));
+        }
+        // Behind the offsets at which its new partitions begin.
+        if let Some((topic, partitions)) = growing.filter(|_| !self.may_miss_growth.is_empty()) {
+            let groups = self.may_miss_growth.iter().cloned().collect();
+            self.begin_walk(now, News::Growth { topic, partitions, groups });
+        }
+        self.settle(now);
+    }
+
+    /// Time has passed.
+    pub fn handle_time(&mut self, now: Now) {
+        for _ in 0..TIMERS_AT_ONCE {
+            let Some(timer) = self.out.timers.pop_due(now.mono) else { break };
+            match timer {
+                Timer::Session { group, member } => {
+                    self.with_group(now, &group, |group, cx| group.expire_session(cx, &member));
+                }
+                Timer::Revocation { group, member } => {
+                    self.with_group(now, &group, |group, cx| {
+                        if let Some(consumers) = &mut group.consumers {
+                            consumers.expire_revocation(cx, &member);
+                        }
+                    });
+                }
+                Timer::Join { group } => {
+                    self.with_group(now, &group, |group, cx| group.membership.complete_join(cx));
+                }
+                Timer::Sync { group } => {
+                    self.with_group(now, &group, |group, cx| group.membership.expire_syncs(cx));
+                }
+                Timer::Round { group } => self.busy.insert(group),
+                Timer::Retention => self.sweep(now),
+                Timer::Topics => {
+                    for change in core::mem::take(&mut self.topic_changes) {
+                        self.begin_walk(now, News::Change(change));
+                    }
+                }
+                Timer::Doubts => self.settle_doubts(now),
+            }
+        }
+        self.is_late = self.out.timers.next().is_some_and(|next| next <= now.mono);
+        self.settle(now);
+    }
+
+    /// When [`handle_time`](Self::handle_time) is wanted next. What is due already and was too much at once is [`work`](Self::work).
+    pub fn deadline(&self) -> Option<Mono> {
+        self.out.timers.next().filter(|_| !self.is_late)
+    }
+
+    /// The next batch for the log.
+    pub fn poll_append(&mut self) -> Option<Append> {
+        self.out.journal.poll_append()
+    }
+
+    /// The next answer.
+    pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
+        self.out.answers.pop_front()
+    }
+
+    /// The node stops: members that wait for each other are told to look elsewhere. What is being written is still
+    /// finished and answered.
+    pub fn dismiss(&mut self, now: Now) {
+        for (ticket, request) in core::mem::take(&mut self.behind) {
+            self.answer(ticket, request.refuse(GroupError::NotCoordinator));
+        }
+        // Most have nobody who waits.
+        let groups = self.groups.iter().filter(|(_, group)| !group.is_deserted());
+        let names: Vec<Name> = groups.map(|(name, _)| name.clone()).collect();
+        for name in names {
+            self.with_group(now, &name, |group, cx| group.close(cx));
+        }
+    }
+
+    /// Its partition is led elsewhere, or is gone: gives everybody who waits an answer that says so.
+    pub fn close(mut self, now: Now) -> Vec<(Ticket, Answer)> {
+        self.refuse_commits(None, &GroupError::NotCoordinator);
+        for then in self.out.journal.abandon() {
+            self.follow(now, then, &Err(GroupError::NotCoordinator));
+        }
+        self.dismiss(now);
+        self.out.answers.into()
+    }
+
+    pub(super) fn answer(&mut self, ticket: Ticket, answer: Answer) {
+        self.out.answers.push_back((ticket, answer));
+    }
+
+    /// Gives a group what it needs to act, and forgets it if nothing of it is left.
+    pub(super) fn with_group<T>(
+        &mut self,
+        now: Now,
+        name: &str,
+        act: impl FnOnce(&mut Group, &mut Context<'_>) -> T,
+    ) -> Option<T> {
+        let group = self.groups.get_mut(name)?;
+        let (bytes_before, might_miss_growth) = (group.bytes(), group.membership.may_miss_growth());
+        let Self { settings, ids, out, topic_log, .. } = self;
+        let result = act(group, &mut Context { now, settings, ids, out, topic_log });
+        self.held_bytes += group.bytes();
+        self.held_bytes -= bytes_before;
+        let may_miss_growth = group.membership.may_miss_growth();
+        if may_miss_growth && !might_miss_growth {
+            self.may_miss_growth.insert(name.into());
+        } else if might_miss_growth && !may_miss_growth {
+            self.may_miss_growth.remove(name);
+        }
+        if group.is_void() {
+            self.held_bytes -= group.bytes();
+            self.groups.remove(name);
+        }
+        Some(result)
+    }
+
+    /// The same, for a group that comes into being if it is not there.
+    pub(super) fn with_any_group<T>(
+        &mut self,
+        now: Now,
+        name: &str,
+        act: impl FnOnce(&mut Group, &mut Context<'_>) -> T,
+    ) -> T {
+        if !self.groups.contains_key(name) {
+            let name = Name::from(name);
+            let group = Group::new(Membership::new(name.clone(), now.wall));
+            self.held_bytes += group.bytes();
+            self.groups.insert(name, group);
+        }
+        self.with_group(now, name, act).expect("it is there")
+    }
+
+    pub(super) fn fetch(&self, fetch: &FetchOffsets) -> Result<Vec<TopicOffsets>, GroupError> {
+        let group = self.groups.get(fetch.group.as_str());
+        if let (Some(consumers), Some((member, epoch))) =
+            (group.and_then(|it| it.consumers.as_ref()), &fetch.member)
+        {
+            let from = Caller { member: member.clone(), generation: *epoch, ..Caller::default() };
+            consumers.check_caller(&from)?;
+        }
+        let mut topics = group.map_or(&Offsets::default(), |group| &group.offsets).fetch(fetch);
+        if fetch.wants_stable {
+            self.note_unstable(&fetch.group, &mut topics);
+        }
+        Ok(topics)
+    }
+
+    fn delete_offsets(&mut self, now: Now, ticket: Ticket, delete: DeleteOffsets) -> Result<(), GroupError> {
+        let group = self.groups.get(delete.group.as_str()).ok_or(GroupError::UnknownGroup)?;
+        if !group.is_empty() && !group.has_consumers() {
+            return Err(GroupError::NotEmpty);
+        }
+        let topics = group.topics();
+        let is_read = |topic: &str| match &topics {
+            _ if group.is_empty() => false,
+            Some(topics) => topics.contains(topic),
+            None => true,
+        };
+        let name = Name::from(delete.group);
+        let coming = self.out.journal.unsettled_of(&name).filter_map(Record::offset_place);
+        let coming: BTreeSet<OffsetPlace> = coming.chain(self.pending.of(&name).cloned()).collect();
+        let mut records = Vec::new();
+        let results = delete.partitions.into_iter().map(|(topic, partition)| {
+            if is_read(&topic) {
+                return Err(GroupError::Subscribed);
+            }
+            let is_held = group.offsets.get(&topic, partition).is_some();
+            if is_held || !coming.is_empty() && coming.contains(&(name.clone(), topic.clone(), partition)) {
+                let group = name.clone();
+                records.push(Record::Offset { group, topic, partition, committed: None });
+            }
+            Ok(())
+        });
+        let results = results.collect();
+        self.write(now, records, Then::DeleteOffsets(ticket, results));
+        Ok(())
+    }
+
+    fn delete(&mut self, now: Now, ticket: Ticket, name: &str) -> Result<(), GroupError> {
+        let group = self.groups.get(name).ok_or(GroupError::UnknownGroup)?;
+        if !group.is_empty() {
+            return Err(GroupError::NotEmpty);
+        }
+        let records = self.tombstones(&Name::from(name));
+        self.write(now, records, Then::Delete(ticket));
+        Ok(())
+    }
+
+    /// All that has to be written for the log to hold nothing of a group, what is on its way there included.
+    pub(super) fn tombstones(&self, name: &Name) -> Vec<Record> {
+        let partitions = self.partitions(name).into_iter();
+        let forget = |(topic, partition): (String, _)| Record::forget(name, &topic, partition);
+        let end = self.groups.get(name).map(|group| group.tombstones(name)).unwrap_or_default();
+        partitions.map(forget).chain(end).collect()
+    }
+
+    /// The partitions of which a group has offsets, or is about to.
+    pub(super) fn partitions(&self, name: &Name) -> BTreeSet<(String, PartitionIndex)> {
+        let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
+        let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
+        let coming = self.out.journal.unsettled_of(name).filter_map(Record::offset_place);
+        let coming = coming.chain(self.pending.of(name).cloned());
+        held.chain(coming.map(|(_, topic, partition)| (topic, partition))).collect()
+    }
+
+    /// Writes records down, if there are any; what follows comes in its turn in any case.
+    pub(super) fn write(&mut self, now: Now, records: Vec<Record>, then: Then) {
+        self.write_entry(now, records.into_iter().collect(), then);
+    }
+
+    /// The same.
+    pub(super) fn write_entry(&mut self, now: Now, entry: Entry, then: Then) {
+        if entry.is_empty() {
+            self.follow(now, then, &Ok(()));
+        } else {
+            self.out.journal.push_entry(now.wall, entry, then);
+        }
+    }
+
+    /// Lets something follow when all that is on its way is settled.
+    pub(super) fn follow_all(&mut self, now: Now, then: Then) {
+        if let Some(then) = self.out.journal.push_behind(then) {
+            self.follow(now, then, &Ok(()));
+        }
+    }
+}

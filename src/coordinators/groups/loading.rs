@@ -1,0 +1,178 @@
+//! A coordinator's groups, rebuilt from its partition of `__consumer_offsets`.
+
+use std::collections::BTreeMap;
+
+use ringmain_shard::time::Now;
+use ringmain_wire::batch::{BatchError, Codec, Marker, RecordReader};
+
+use super::consumer::ConsumerRecords;
+use super::group::Group;
+use super::membership::Membership;
+use super::offsets::Offsets;
+use super::pending::Pending;
+use super::record::{ConsumerRecord, Generation, Record};
+use super::{BATCH_BYTES_MAX, Coordinator, Name, Topics};
+
+/// Records that a coordinator has passed over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Passed {
+    /// Of kinds that this version does not know.
+    pub unknown: u64,
+    /// Of known kinds, which cannot be read.
+    pub unreadable: u64,
+}
+
+/// The groups that the records read so far make up.
+#[derive(Debug, Default)]
+pub struct Loading {
+    groups: BTreeMap<Name, Loaded>,
+    pending: Pending,
+    passed: Passed,
+}
+
+#[derive(Debug, Default)]
+struct Loaded {
+    generation: Option<Generation>,
+    consumers: ConsumerRecords,
+    offsets: Offsets,
+}
+
+impl Loading {
+    /// The next batch of the partition.
+    ///
+    /// # Errors
+    /// When it is no batch: then what follows is not to be trusted either.
+    pub fn handle_batch(&mut self, batch: &[u8]) -> Result<(), BatchError> {
+        self.handle_records(batch, 0, usize::MAX).map(drop)
+    }
+
+    /// The same with some of its records: at most so many from `from` on. Gives how many of all that makes, if there may be more.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn handle_records(
+        &mut self,
+        batch: &[u8],
+        from: usize,
+        records_max: usize,
+    ) -> Result<Option<usize>, BatchError> {
+        let reader = RecordReader::new(batch, BATCH_BYTES_MAX)?;
+        if reader.header().is_control() {
+            let ended = Marker::decode(batch).map(|marker| self.pending.end(marker.producer, marker.commits));
+            ended.into_iter().flatten().for_each(|record| self.apply(record));
+            return Ok(None);
+        }
+        let producer = reader.header().is_transactional().then_some(reader.header().producer);
+        // Compressed ones would be unpacked each time.
+        let is_compressed = reader.header().codec()? != Codec::None;
+        let records_max = if is_compressed { usize::MAX } else { records_max };
+        let mut taken = 0;
+        for record in reader.records().skip(from).take(records_max) {
+            taken += 1;
+            let record = record?;
+            match record.key.map(|key| Record::decode(key, record.value)) {
+                Some(Ok(Some(found))) => {
+                    let found = found.with_headers(record.headers);
+                    self.pending.note(producer, &found);
+                    if producer.is_none() {
+                        self.apply(found);
+                    }
+                }
+                Some(Ok(None)) => self.passed.unknown += 1,
+                Some(Err(_)) | None => self.passed.unreadable += 1,
+            }
+        }
+        Ok((taken == records_max).then_some(from + taken))
+    }
+
+    /// What was passed over.
+    pub fn passed(&self) -> Passed {
+        self.passed
+    }
+
+    /// All is read: gives the next group to the coordinator that is to begin. Members have their session timeouts from now on to be heard
+    /// of. `topics` as for [`Coordinator::handle`]. Whether there was one.
+    pub fn restore_next(&mut self, now: Now, coordinator: &mut Coordinator, topics: &dyn Topics) -> bool {
+        let Some((name, loaded)) = self.groups.pop_first() else {
+            coordinator.pending = core::mem::take(&mut self.pending);
+            return false;
+        };
+        coordinator.restore(now, &name, loaded, topics);
+        true
+    }
+
+    /// The same with all of them. `seed` as for [`Coordinator::new`].
+    #[cfg(test)]
+    pub(super) fn finish(
+        mut self,
+        now: Now,
+        settings: ringmain_metadata::coordinator_settings::GroupSettings,
+        seed: u64,
+        topics: &dyn Topics,
+    ) -> Coordinator {
+        let mut coordinator = Coordinator::new(now, settings, seed);
+        while self.restore_next(now, &mut coordinator, topics) {}
+        coordinator
+    }
+
+    fn apply(&mut self, record: Record) {
+        let (name, is_void) = match record {
+            Record::Offset { group: name, topic, partition, committed } => {
+                let group = self.groups.entry(name.clone()).or_default();
+                group.offsets.set(&name, topic, partition, committed);
+                let is_void = group.is_void();
+                (name, is_void)
+            }
+            Record::Group { group: name, generation } => {
+                let group = self.groups.entry(name.clone()).or_default();
+                // A group has one kind at a time: the log may have refused the end of the other. Behind the end of a generation all is
+                // written that the consumer protocol has in its place.
+                group.consumers = ConsumerRecords::default();
+                group.generation = generation;
+                let is_void = group.is_void();
+                (name, is_void)
+            }
+            Record::Consumer { group: name, record } => {
+                let group = self.groups.entry(name.clone()).or_default();
+                // The end of a generation without members may be missing. One with members goes on without it: these are parts, of which
+                // the log has refused others.
+                let is_left =
+                    group.generation.as_ref().is_some_and(|generation| generation.members.is_empty());
+                if is_left && matches!(record, ConsumerRecord::Epoch(Some(_))) {
+                    group.generation = None;
+                }
+                group.consumers.apply(record);
+                let is_void = group.is_void();
+                (name, is_void)
+            }
+        };
+        if is_void {
+            self.groups.remove(&name);
+        }
+    }
+}
+
+impl Loaded {
+    fn is_void(&self) -> bool {
+        self.generation.is_none() && self.consumers.is_void() && self.offsets.is_empty()
+    }
+}
+
+impl Coordinator {
+    fn restore(&mut self, now: Now, name: &Name, loaded: Loaded, topics: &dyn Topics) {
+        let Loaded { generation, consumers, offsets } = loaded;
+        offsets.topics().for_each(|topic| self.readers.set(topic, name, true));
+        self.with_any_group(now, name, |group, cx| {
+            let consumers = match generation {
+                Some(_) => None,
+                None => consumers.restore(name, topics.own_times(name), cx).map(Box::new),
+            };
+            let is_logged = generation.is_some() || consumers.is_some() || !offsets.is_empty();
+            let membership = match generation {
+                Some(generation) => Membership::restore(name.clone(), generation, cx),
+                None => Membership::new(name.clone(), now.wall),
+            };
+            *group = Group { membership, consumers, offsets, is_logged };
+        });
+    }
+}

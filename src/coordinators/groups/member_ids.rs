@@ -1,0 +1,69 @@
+//! Ids for members that have none yet.
+
+use super::Name;
+
+/// How much of a client's own name goes into its id, in bytes.
+const CLIENT_BYTES_MAX: usize = 255;
+
+/// Makes ids that follow from a seed.
+#[derive(Debug)]
+pub struct MemberIds {
+    state: u64,
+}
+
+impl MemberIds {
+    /// No two coordinators may have the same seed. Those of one shard are as far apart as the states of one sequence are:
+    /// mixed, they begin sequences that have nothing in common.
+    pub fn new(seed: u64) -> Self {
+        Self { state: mix(seed) }
+    }
+
+    /// `client`, so that people find it again, and a random UUID as far as the seed is random.
+    pub fn make(&mut self, client: &str) -> Name {
+        let client = &client[..client.floor_char_boundary(CLIENT_BYTES_MAX)];
+        let random = u128::from(self.draw()) << 64 | u128::from(self.draw());
+        let id = uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid();
+        format!("{client}-{id}").into()
+    }
+
+    /// SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
+    fn draw(&mut self) -> u64 {
+        self.state = self.state.wrapping_add(SEED_STEP);
+        mix(self.state)
+    }
+}
+
+/// From one state to the next. A shard draws the seeds of its coordinators with the same step.
+pub const SEED_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+const fn mix(state: u64) -> u64 {
+    let mixed = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ mixed >> 31
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_begin_with_the_clients_name_and_never_repeat() {
+        let mut ids = MemberIds::new(7);
+        let (one, other) = (ids.make("app"), ids.make("app"));
+        assert_ne!(one, other);
+        assert!(one.starts_with("app-") && one.len() == 4 + 36, "{one}");
+        assert!(ids.make(&"\u{e4}".repeat(9_999)).len() < 300);
+    }
+
+    #[test]
+    fn a_coordinator_that_takes_over_gives_out_no_id_of_the_one_before() {
+        let seeds = (0..50_u64).map(|number| number.wrapping_mul(SEED_STEP));
+        let ids = seeds.flat_map(|seed| {
+            let mut ids = MemberIds::new(seed);
+            (0..50).map(move |_| ids.make("app"))
+        });
+        let ids: Vec<_> = ids.collect();
+        let different: std::collections::BTreeSet<_> = ids.iter().collect();
+        assert_eq!(different.len(), ids.len());
+    }
+}

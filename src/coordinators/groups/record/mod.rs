@@ -1,0 +1,271 @@
+//! Records of the topic `__consumer_offsets`, byte for byte as Kafka 4 writes them, so that tools which read it work.
+//!
+//! Values are written in version 3, which every tool reads, and read in all versions up to 4, which Kafka writes since 4.2.
+//! A key begins with a number that says what the record is about: 0 and 1 an offset, 2 a group of the classic protocol, 3 to 8 one of
+//! the consumer protocol. Those of other kinds of groups (KIP-932) have higher numbers and are passed over. A record without a value
+//! deletes.
+//!
+//! Of which topic an offset is stands in a header: values have had a place for that only since version 4.
+
+mod consumer;
+mod fields;
+
+use core::fmt;
+use core::time::Duration;
+
+use bytes::Bytes;
+pub(super) use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
+
+pub(super) use self::consumer::ConsumerRecord;
+use self::fields::{Reader, Writer};
+use super::doubts::OffsetPlace;
+use super::{Committed, Name};
+
+/// What a record says, and with it the state of a group after it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// The committed offset of a partition; none when it is forgotten.
+    Offset { group: Name, topic: String, partition: PartitionIndex, committed: Option<Committed> },
+    /// A generation with its assignments; none when the group is gone.
+    Group { group: Name, generation: Option<Generation> },
+    /// A part of a group of the consumer protocol.
+    Consumer { group: Name, record: ConsumerRecord },
+}
+
+/// A generation of a group, as it is kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Generation {
+    /// What kind of group; none where only offsets were ever committed.
+    pub protocol_type: Option<String>,
+    pub number: i32,
+    pub protocol: Option<String>,
+    pub leader: Option<Name>,
+    /// Since when the group is as it is; none in records of long ago.
+    pub since: Option<TimestampMs>,
+    pub members: Vec<MemberRecord>,
+}
+
+/// A member of a generation, as it is kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberRecord {
+    pub(super) id: Name,
+    pub(super) instance: Option<String>,
+    pub(super) client_id: String,
+    pub(super) client_host: String,
+    pub(super) rebalance_timeout: Duration,
+    pub(super) session_timeout: Duration,
+    /// What it said about itself under the protocol chosen.
+    pub(super) metadata: Bytes,
+    pub(super) assignment: Bytes,
+}
+
+/// A record that this version cannot read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UnreadableRecord {
+    /// Its value has a version of later days.
+    Version(i16),
+    /// It ends too early, or its text is none.
+    Malformed,
+}
+
+impl fmt::Display for UnreadableRecord {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Version(version) => write!(out, "a record of version {version}, which is not known here"),
+            Self::Malformed => out.write_str("a malformed record"),
+        }
+    }
+}
+
+impl core::error::Error for UnreadableRecord {}
+
+/// Names the header that has the id of an offset's topic.
+pub(super) const TOPIC_ID_HEADER: &[u8] = b"topic-id";
+
+const OFFSET_KEYS: core::ops::RangeInclusive<i16> = 0..=1;
+const GROUP_KEY: i16 = 2;
+/// With an expiry of its own an offset is written as it was when clients decided on that.
+const OFFSET_VALUE_EXPIRING: i16 = 1;
+const OFFSET_VALUE: i16 = 3;
+const GROUP_VALUE: i16 = 3;
+/// The newest version of values that is read, and the first flexible one.
+const VALUE_FLEXIBLE: i16 = 4;
+/// Keys never are.
+const KEY_FLEXIBLE: i16 = i16::MAX;
+
+impl Record {
+    /// The offset of a partition is forgotten.
+    pub(super) fn forget(group: &Name, topic: &str, partition: PartitionIndex) -> Self {
+        Self::Offset { group: group.clone(), topic: topic.to_owned(), partition, committed: None }
+    }
+
+    /// The group that it is about.
+    pub(super) fn group(&self) -> &Name {
+        match self {
+            Self::Offset { group, .. } | Self::Group { group, .. } | Self::Consumer { group, .. } => group,
+        }
+    }
+
+    /// What it has an offset of, or the end of one.
+    pub(super) fn offset_place(&self) -> Option<OffsetPlace> {
+        match self {
+            Self::Offset { group, topic, partition, .. } => Some((group.clone(), topic.clone(), *partition)),
+            _ => None,
+        }
+    }
+
+    /// Of which topic it has an offset, if that is known.
+    pub(super) fn topic_id(&self) -> Option<TopicId> {
+        match self {
+            Self::Offset { committed: Some(committed), .. } => committed.topic_id,
+            _ => None,
+        }
+    }
+
+    /// The same record with what stands in its headers.
+    pub(super) fn with_headers<'a>(
+        mut self,
+        mut headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Self {
+        if let Self::Offset { committed: Some(committed), .. } = &mut self
+            && let Some((_, Some(id))) = headers.find(|(name, _)| *name == TOPIC_ID_HEADER)
+        {
+            committed.topic_id = <[u8; 16]>::try_from(id).ok().map(TopicId);
+        }
+        self
+    }
+
+    /// The record's key, and its value if it has one.
+    pub fn encode(&self) -> (Vec<u8>, Option<Vec<u8>>) {
+        match self {
+            Self::Offset { group, topic, partition, committed } => {
+                let mut key = Writer::new(*OFFSET_KEYS.end());
+                key.text(group);
+                key.text(topic);
+                key.i32(partition.get().cast_signed());
+                (key.finish(), committed.as_ref().map(encode_offset))
+            }
+            Self::Group { group, generation } => {
+                let mut key = Writer::new(GROUP_KEY);
+                key.text(group);
+                (key.finish(), generation.as_ref().map(encode_generation))
+            }
+            Self::Consumer { group, record } => record.encode(group),
+        }
+    }
+
+    /// The inverse of [`encode`](Self::encode), for all versions that Kafka has written; none
+    /// for kinds that are not known here.
+    pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, UnreadableRecord> {
+        let (kind, mut key) = Reader::new(key, KEY_FLEXIBLE)?;
+        if OFFSET_KEYS.contains(&kind) {
+            let group = key.text()?.into();
+            let topic = key.text()?.to_owned();
+            let partition = PartitionIndex(key.i32()?.cast_unsigned());
+            let committed = value.map(decode_offset).transpose()?;
+            return Ok(Some(Self::Offset { group, topic, partition, committed }));
+        }
+        if kind == GROUP_KEY {
+            let group = key.text()?.into();
+            let generation = value.map(decode_generation).transpose()?;
+            return Ok(Some(Self::Group { group, generation }));
+        }
+        let record = ConsumerRecord::decode(kind, &mut key, value)?;
+        Ok(record.map(|(group, record)| Self::Consumer { group, record }))
+    }
+}
+
+fn encode_offset(committed: &Committed) -> Vec<u8> {
+    let Committed { offset, leader_epoch, metadata, at, expires, topic_id: _ } = committed;
+    let mut value = Writer::new(if expires.is_some() { OFFSET_VALUE_EXPIRING } else { OFFSET_VALUE });
+    value.i64(offset.get());
+    if expires.is_none() {
+        value.i32(leader_epoch.get());
+    }
+    value.text(metadata);
+    value.i64(at.get());
+    if let Some(expires) = expires {
+        value.i64(expires.get());
+    }
+    value.finish()
+}
+
+fn decode_offset(value: &[u8]) -> Result<Committed, UnreadableRecord> {
+    let (version, mut value) = Reader::new(value, VALUE_FLEXIBLE)?;
+    if !(0..=VALUE_FLEXIBLE).contains(&version) {
+        return Err(UnreadableRecord::Version(version));
+    }
+    let offset = Offset(value.i64()?);
+    let leader_epoch = LeaderEpoch(if version >= 3 { value.i32()? } else { -1 });
+    let metadata = value.text()?.to_owned();
+    let at = TimestampMs(value.i64()?);
+    let expires = if version == OFFSET_VALUE_EXPIRING { Some(value.i64()?) } else { None };
+    let expires = expires.filter(|&expires| expires >= 0).map(TimestampMs);
+    Ok(Committed { offset, leader_epoch, metadata, at, expires, topic_id: None })
+}
+
+fn encode_generation(generation: &Generation) -> Vec<u8> {
+    let Generation { protocol_type, number, protocol, leader, since, members } = generation;
+    let mut value = Writer::new(GROUP_VALUE);
+    value.text(protocol_type.as_deref().unwrap_or_default());
+    value.i32(*number);
+    value.optional_text(protocol.as_deref());
+    value.optional_text(leader.as_deref());
+    value.i64(since.map_or(-1, TimestampMs::get));
+    value.count(members.len());
+    for member in members {
+        value.text(&member.id);
+        value.optional_text(member.instance.as_deref());
+        value.text(&member.client_id);
+        value.text(&member.client_host);
+        value.milliseconds(member.rebalance_timeout);
+        value.milliseconds(member.session_timeout);
+        value.bytes(&member.metadata);
+        value.bytes(&member.assignment);
+    }
+    value.finish()
+}
+
+fn decode_generation(value: &[u8]) -> Result<Generation, UnreadableRecord> {
+    let (version, mut value) = Reader::new(value, VALUE_FLEXIBLE)?;
+    if !(0..=VALUE_FLEXIBLE).contains(&version) {
+        return Err(UnreadableRecord::Version(version));
+    }
+    let protocol_type = Some(value.text()?.to_owned()).filter(|text| !text.is_empty());
+    let number = value.i32()?;
+    let protocol = value.optional_text()?.map(str::to_owned);
+    let leader = value.optional_text()?.map(Name::from);
+    let since = if version >= 2 { Some(value.i64()?) } else { None };
+    let since = since.filter(|&since| since >= 0).map(TimestampMs);
+    let count = value.count()?;
+    // No room is set aside for a number that nobody has vouched for: each member is read before it has any.
+    let members = (0..count).map(|_| decode_member(version, &mut value)).collect::<Result<_, _>>()?;
+    Ok(Generation { protocol_type, number, protocol, leader, since, members })
+}
+
+fn decode_member(version: i16, value: &mut Reader<'_>) -> Result<MemberRecord, UnreadableRecord> {
+    let id = value.text()?.into();
+    let instance = if version >= 3 { value.optional_text()?.map(str::to_owned) } else { None };
+    let client_id = value.text()?.to_owned();
+    let client_host = value.text()?.to_owned();
+    let rebalance_timeout = if version >= 1 { Some(value.milliseconds()?) } else { None };
+    let session_timeout = value.milliseconds()?;
+    let metadata = Bytes::copy_from_slice(value.bytes()?);
+    let assignment = Bytes::copy_from_slice(value.bytes()?);
+    value.end_structure()?;
+    let rebalance_timeout = rebalance_timeout.unwrap_or(session_timeout);
+    Ok(MemberRecord {
+        id,
+        instance,
+        client_id,
+        client_host,
+        rebalance_timeout,
+        session_timeout,
+        metadata,
+        assignment,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,512 @@
+//! Committed offsets: what is kept, what is forgotten, and what begins by itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_wire::batch::{CoordinatorPosition, Marker};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::transactions::Incarnation;
+
+use super::assignment::subscription;
+use super::world::{GROUP, TOPIC, World, caller, commit, consumer, nobody};
+use crate::groups::{
+    Answer, CommitOffset, CommitOffsets, DeleteOffsets, Enrolment, FetchOffsets, GroupError, JoinGroup,
+    Protocol, Request, TopicChange, TopicShape,
+};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The topic's id before it is [replaced](replace_topic).
+const ID: TopicId = TopicId([7; 16]);
+
+fn deleted(at: Option<TimestampMs>) -> TopicChange {
+    TopicChange::Deleted { topic: TOPIC.into(), id: Some(ID), at }
+}
+
+/// There is another topic of that name from now on.
+fn replace_topic(world: &mut World) {
+    world.topics.0.insert(TOPIC.into(), TopicShape { id: TopicId([8; 16]), partitions: 5 });
+}
+
+fn delete(world: &mut World) -> Answer {
+    world.answer(Request::Delete(GROUP.to_owned()))
+}
+
+/// What a coordinator would know that reads the log now.
+fn groups_in_log(world: &mut World) -> usize {
+    world.reload().groups()
+}
+
+#[test]
+fn a_commit_is_answered_and_shown_when_it_is_durable() {
+    let mut world = World::quick();
+    world.is_slow = true;
+    let first = world.ask(commit(nobody(), 0, 7));
+    let second = world.ask(commit(nobody(), 0, 8));
+    assert_eq!((world.take(first), world.committed(0)), (None, None));
+    // The log is done with the later one first.
+    let later = world.writing.pop_back().unwrap();
+    world.log.push(later.batch);
+    world.coordinator.handle_appended(world.now, later.number, Ok(()));
+    world.poll();
+    assert_eq!((world.take(second), world.committed(0)), (None, None));
+    world.write(Err(GroupError::Unavailable));
+    world.poll();
+    assert_eq!(world.take(first), Some(Answer::Commit(Err(GroupError::Unavailable))));
+    assert_eq!(world.take(second), Some(Answer::Commit(Ok(vec![Ok(())]))));
+    assert_eq!(world.committed(0), Some(8));
+}
+
+#[test]
+fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 5).unwrap();
+    world.is_slow = true;
+    for ticket in [0, 1, 2].map(|partition| world.ask(commit(nobody(), partition, 9))) {
+        // As where the disk is full for a while.
+        let late = world.writing.pop_front().unwrap();
+        world.log.push(late.batch);
+        world.coordinator.handle_timed_out(world.now, late.number);
+        world.poll();
+        assert_eq!(world.take(ticket), Some(Answer::Commit(Err(GroupError::Unavailable))));
+    }
+    let committed = |world: &mut World| [0, 1, 2].map(|partition| world.committed(partition));
+    assert_eq!(committed(&mut world), [Some(5), None, None]);
+    // Another one is on its way when that is written down.
+    world.ask(commit(nobody(), 2, 7));
+    world.wait(Duration::from_secs(10));
+    world.set_slow(false);
+    world.wait(Duration::from_secs(10));
+    world.restart();
+    assert_eq!(committed(&mut world), [Some(5), None, Some(7)]);
+}
+
+#[test]
+fn each_offset_of_a_commit_has_a_result_and_all_of_it_comes_back() {
+    let mut world = World::quick();
+    let offset = |topic: &str, metadata: String| CommitOffset {
+        topic: topic.into(),
+        offset: Offset(1),
+        metadata,
+        ..CommitOffset::default()
+    };
+    let offsets =
+        vec![offset("a", "note".into()), offset("b", "x".repeat(4_097)), offset("c", String::new())];
+    let answer = world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None }));
+    assert_eq!(answer, Answer::Commit(Ok(vec![Ok(()), Err(GroupError::MetadataTooLarge), Ok(())])));
+    world.restart();
+    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+        group: GROUP.into(),
+        topics: None,
+        member: None,
+        wants_stable: false,
+    }));
+    let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
+    assert_eq!(topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), ["a", "c"]);
+    assert_eq!(topics[0].partitions[0].1.as_ref().unwrap().metadata, "note");
+}
+
+#[test]
+fn a_group_without_members_is_deleted_with_its_offsets_even_those_on_their_way() {
+    let mut world = World::quick();
+    assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::UnknownGroup)));
+    let joined = world.settle_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::NotEmpty)));
+    world.wait(Duration::from_secs(45));
+    world.is_slow = true;
+    world.ask(commit(nobody(), 1, 8));
+    let ticket = world.ask(Request::Delete(GROUP.to_owned()));
+    assert_eq!(world.committed(0), Some(7), "nothing is durable yet");
+    world.is_slow = false;
+    world.poll();
+    assert_eq!(world.take(ticket), Some(Answer::Delete(Ok(()))));
+    assert_eq!((world.coordinator.groups(), world.coordinator.held_bytes()), (0, 0));
+    assert_eq!(groups_in_log(&mut world), 0);
+}
+
+#[test]
+fn offsets_of_topics_that_are_read_are_not_deleted() {
+    let mut world = World::quick();
+    let joined = world.settle_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0)), ("other".to_owned(), PartitionIndex(0))];
+    let request = Request::DeleteOffsets(DeleteOffsets { group: GROUP.into(), partitions });
+    let answer = world.answer(request.clone());
+    assert_eq!(answer, Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())])));
+    world.wait(Duration::from_secs(45));
+    assert_eq!(world.answer(request), Answer::DeleteOffsets(Ok(vec![Ok(()), Ok(())])));
+    assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn a_group_of_which_all_offsets_were_deleted_is_there_to_be_deleted_and_goes_by_itself() {
+    let mut world = World::quick();
+    let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0))];
+    let request = Request::DeleteOffsets(DeleteOffsets { group: GROUP.into(), partitions });
+    for has_moved in [false, true] {
+        world.commit(nobody(), 0, 7).unwrap();
+        if has_moved {
+            world.restart();
+        }
+        assert_eq!(world.answer(request.clone()), Answer::DeleteOffsets(Ok(vec![Ok(())])));
+        assert_eq!(delete(&mut world), Answer::Delete(Ok(())));
+        assert_eq!(world.coordinator.groups(), 0);
+    }
+    world.commit(nobody(), 0, 7).unwrap();
+    world.answer(request);
+    assert_eq!(world.coordinator.groups(), 1);
+    world.wait(Duration::from_secs(11 * 60));
+    assert_eq!((world.coordinator.groups(), groups_in_log(&mut world)), (0, 0));
+}
+
+#[test]
+fn offsets_are_forgotten_a_week_after_the_last_member_and_the_group_with_them() {
+    let mut world = World::quick();
+    let joined = world.settle_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    world.wait(6 * DAY);
+    // The member was gone after 45 s.
+    assert_eq!(world.committed(0), Some(7));
+    world.wait(DAY + Duration::from_secs(11 * 60));
+    assert_eq!((world.committed(0), world.coordinator.groups()), (None, 0));
+    assert_eq!(groups_in_log(&mut world), 0);
+}
+
+#[test]
+fn a_clock_that_was_set_ahead_takes_no_offsets_until_it_is_believed() {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 7).unwrap();
+    world.clock_ahead = 30 * DAY;
+    world.coordinator.set_clock_ahead(30 * DAY);
+    world.wait(DAY);
+    assert_eq!(world.committed(0), Some(7));
+    world.coordinator.set_clock_ahead(Duration::ZERO);
+    world.wait(DAY);
+    assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn a_reader_keeps_its_offsets_however_old_and_loses_those_of_topics_that_it_left() {
+    let mut world = World::quick();
+    let joined =
+        world.settle_alone(JoinGroup { session_timeout: Duration::from_secs(1_800), ..consumer("a") });
+    world.commit(caller(&joined), 0, 7).unwrap();
+    let other = CommitOffset { topic: "left".into(), offset: Offset(1), ..CommitOffset::default() };
+    let request = CommitOffsets { from: caller(&joined), offsets: vec![other], retention: None };
+    world.answer(Request::Commit(request));
+    for _ in 0..8 * 24 * 4 {
+        world.wait(Duration::from_secs(15 * 60));
+        assert_eq!(world.answer(Request::Heartbeat(caller(&joined))), Answer::Heartbeat(Ok(())));
+    }
+    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+        group: GROUP.into(),
+        topics: None,
+        member: None,
+        wants_stable: false,
+    }));
+    let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
+    assert_eq!(topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), [TOPIC]);
+}
+
+#[test]
+fn many_offsets_expire_in_steps() {
+    let mut world = World::quick();
+    for group in 0..30 {
+        let from = crate::groups::Caller { group: format!("group-{group:02}"), ..nobody() };
+        let offset = |partition| CommitOffset {
+            topic: TOPIC.into(),
+            partition: PartitionIndex(partition),
+            ..CommitOffset::default()
+        };
+        let offsets = (0..100).map(offset).collect();
+        world.answer(Request::Commit(CommitOffsets { from, offsets, retention: Some(DAY) }));
+    }
+    world.wait(DAY - Duration::from_secs(1));
+    while world.coordinator.groups() == 30 {
+        world.wait(Duration::from_millis(1));
+    }
+    assert_eq!(world.coordinator.groups(), 20, "the shard does other things in between");
+    world.wait(Duration::from_millis(50));
+    assert_eq!((world.coordinator.groups(), groups_in_log(&mut world)), (0, 0));
+}
+
+#[test]
+fn an_offset_that_is_being_committed_anew_does_not_expire() {
+    let mut world = World::quick();
+    let old = CommitOffset { topic: TOPIC.into(), offset: Offset(7), ..CommitOffset::default() };
+    let old = CommitOffsets { from: nobody(), offsets: vec![old], retention: Some(Duration::from_secs(599)) };
+    world.answer(Request::Commit(old));
+    world.wait(Duration::from_secs(599));
+    world.is_slow = true;
+    world.ask(commit(nobody(), 0, 8));
+    world.wait(Duration::from_secs(2));
+    world.is_slow = false;
+    world.poll();
+    assert_eq!(world.committed(0), Some(8));
+}
+
+#[test]
+fn offsets_of_topics_that_went_before_the_start_are_forgotten() {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 7).unwrap();
+    world.coordinator.forget_unknown_topics(world.now);
+    world.poll();
+    assert_eq!(world.committed(0), Some(7));
+    replace_topic(&mut world);
+    world.coordinator.forget_unknown_topics(world.now);
+    world.poll();
+    assert_eq!(world.committed(0), None);
+    world.commit(nobody(), 0, 7).unwrap();
+    let other = world.topics.0.remove(TOPIC).unwrap();
+    world.topics.0.insert("other".into(), other);
+    world.coordinator.forget_unknown_topics(world.now);
+    world.poll();
+    assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn so_are_those_that_wait_for_a_transaction() {
+    for is_replaced in [false, true] {
+        let mut world = World::quick();
+        let Request::Commit(offsets) = commit(nobody(), 0, 7) else { unreachable!() };
+        let (holder, enrolled) = (Incarnation::default(), CoordinatorPosition::NONE);
+        world.answer(Request::CommitInTransaction(Enrolment { holder, enrolled }, offsets));
+        if is_replaced {
+            replace_topic(&mut world);
+        }
+        world.restart();
+        world.coordinator.forget_unknown_topics(world.now);
+        world.poll();
+        let Incarnation { producer, epoch } = holder;
+        let marker = Marker {
+            producer,
+            epoch,
+            commits: true,
+            coordinator_epoch: LeaderEpoch(0),
+            decided_at: None,
+            first: None,
+        };
+        world.answer(Request::EndTransaction(marker));
+        assert_eq!(world.committed(0), (!is_replaced).then_some(7));
+    }
+}
+
+#[test]
+fn offsets_are_those_of_their_topic_whatever_clocks_say() {
+    let mut world = World::quick();
+    let hour_ms = 3_600_000;
+    let [earlier, later] = [-hour_ms, hour_ms].map(|ms| TimestampMs(world.now.wall.get() + ms));
+    world.commit(nobody(), 0, 7).unwrap();
+    // The coordinator's clock is an hour ahead of that of whoever deletes the topic,
+    world.coordinator.handle_topic(world.now, deleted(Some(earlier)));
+    world.poll();
+    assert_eq!(world.committed(0), None);
+    // or an hour behind, and the next coordinator finds what was committed since.
+    replace_topic(&mut world);
+    world.commit(nobody(), 0, 3).unwrap();
+    world.restart();
+    let mut deletions = BTreeMap::from([(TOPIC.to_owned(), (vec![ID], later))]);
+    world.coordinator.forget_deleted_topics(world.now, &deletions);
+    world.poll();
+    assert_eq!(world.committed(0), Some(3));
+    // That one was deleted, too, and the next one after it.
+    deletions.insert(TOPIC.into(), (vec![ID, world.topics.0[TOPIC].id, TopicId([9; 16])], earlier));
+    world.coordinator.forget_deleted_topics(world.now, &deletions);
+    world.poll();
+    assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn another_topic_of_the_same_name_begins_anew_even_if_the_log_was_full() {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 7).unwrap();
+    world.is_slow = true;
+    world.coordinator.handle_topic(world.now, deleted(None));
+    world.poll();
+    world.write(Err(GroupError::Unavailable));
+    world.is_slow = false;
+    world.poll();
+    world.wait(Duration::from_millis(500));
+    // The next topic of that name is read already.
+    replace_topic(&mut world);
+    world.commit(nobody(), 1, 3).unwrap();
+    world.wait(Duration::from_millis(500));
+    assert_eq!((world.committed(0), world.committed(1)), (None, Some(3)));
+}
+
+#[test]
+fn who_asks_for_offsets_is_told_what_has_become_of_topics_however_busy_their_coordinator_is() {
+    let mut world = World::quick();
+    let joined = world.settle_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    // Groups have no time for anything but requests.
+    world.steps = 0;
+    let grown = TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 1..2 };
+    world.coordinator.handle_topic(world.now, grown);
+    assert_eq!(world.committed(1), Some(0));
+    world.coordinator.handle_topic(world.now, deleted(None));
+    assert_eq!((world.committed(0), world.committed(1)), (None, None));
+}
+
+#[test]
+fn an_offset_on_its_way_when_its_topic_is_deleted_is_none_of_the_next_one() {
+    let mut world = World::quick();
+    world.is_slow = true;
+    let ticket = world.ask(commit(nobody(), 0, 7));
+    world.coordinator.handle_topic(world.now, deleted(None));
+    world.is_slow = false;
+    world.poll();
+    assert_eq!(world.take(ticket), Some(Answer::Commit(Ok(vec![Ok(())]))));
+    assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn who_hears_late_that_a_topic_was_deleted_keeps_the_offsets_of_the_next_one() {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 7).unwrap();
+    world.commit(nobody(), 2, 7).unwrap();
+    let at = Some(world.now.wall);
+    // It hears no controller, and cannot tell one from the other.
+    world.coordinator.set_may_lack_topics(true);
+    world.wait(Duration::from_secs(30));
+    world.commit(nobody(), 1, 3).unwrap();
+    world.is_slow = true;
+    world.ask(commit(nobody(), 2, 5));
+    world.coordinator.handle_topic(world.now, deleted(at));
+    world.is_slow = false;
+    world.poll();
+    assert_eq!([0, 1, 2].map(|partition| world.committed(partition)), [None, Some(3), Some(5)]);
+}
+
+#[test]
+fn a_new_partition_is_read_from_its_first_record_by_who_reads_the_topic() {
+    let mut world = World::quick();
+    world.settle_alone(consumer("a"));
+    let elsewhere = vec![Protocol { name: "range".into(), metadata: subscription(&["payments"]) }];
+    let another = JoinGroup { group: "elsewhere".into(), protocols: elsewhere, ..consumer("b") };
+    world.join(another);
+    let grown = TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 2..4 };
+    world.coordinator.handle_topic(world.now, grown.clone());
+    world.poll();
+    let committed =
+        |world: &mut World| (0..5).map(|partition| world.committed(partition)).collect::<Vec<_>>();
+    assert_eq!(committed(&mut world), [None, None, Some(0), Some(0), None]);
+    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+        group: "elsewhere".into(),
+        topics: None,
+        member: None,
+        wants_stable: false,
+    }));
+    assert_eq!(all, Answer::FetchOffsets(Ok(Vec::new())));
+
+    // Told twice, it does not begin again.
+    world.wait(Duration::from_secs(45));
+    world.commit(nobody(), 2, 9).unwrap();
+    world.join(consumer("a"));
+    world.coordinator.handle_topic(world.now, grown);
+    world.poll();
+    assert_eq!(world.committed(2), Some(9));
+}
+
+#[test]
+fn a_group_whose_consumers_are_away_comes_back_to_new_partitions_and_a_tools_offsets_stay_alone() {
+    let mut world = World::quick();
+    let joined = world.settle_alone(consumer("a"));
+    world.commit(caller(&joined), 0, 7).unwrap();
+    world.wait(Duration::from_secs(45));
+    let tool = crate::groups::Caller { group: "tool".into(), ..nobody() };
+    world.commit(tool, 0, 1).unwrap();
+    let grown = TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 2..3 };
+    world.coordinator.handle_topic(world.now, grown);
+    world.poll();
+    assert_eq!(world.committed(2), Some(0));
+    let all = world.answer(Request::FetchOffsets(FetchOffsets {
+        group: "tool".into(),
+        topics: None,
+        member: None,
+        wants_stable: false,
+    }));
+    let Answer::FetchOffsets(Ok(topics)) = all else { panic!("{all:?}") };
+    assert_eq!(topics[0].partitions.len(), 1);
+}
+
+#[test]
+fn a_commit_to_a_new_partition_is_not_taken_back_when_the_coordinator_hears_of_it() {
+    let mut world = World::quick();
+    let joined = world.settle_alone(consumer("a"));
+    world.is_slow = true;
+    world.ask(commit(caller(&joined), 2, 5));
+    world
+        .coordinator
+        .handle_topic(world.now, TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 2..4 });
+    world.is_slow = false;
+    world.poll();
+    assert_eq!((world.committed(2), world.committed(3)), (Some(5), Some(0)));
+}
+
+#[test]
+fn names_and_what_is_remembered_of_rebalances_count_as_memory() {
+    let mut world = World::quick();
+    let name = "n".repeat(30_000);
+    world.ask(Request::Join(JoinGroup { group: name, ..consumer("a") }));
+    assert!(world.coordinator.held_bytes() > 30_000);
+    world.coordinator.set_room(30_000);
+    let ticket = world.ask(Request::Join(JoinGroup { group: "m".repeat(30_000), ..consumer("a") }));
+    assert_eq!(world.joined(ticket), Err(GroupError::Full));
+
+    let joined = world.settle_alone(consumer("a"));
+    let again = JoinGroup { member: joined.member.to_string(), ..consumer("a") };
+    let held = world.coordinator.held_bytes();
+    for _ in 0..20 {
+        let ticket = world.ask(Request::Join(JoinGroup { reason: Some("r".repeat(255)), ..again.clone() }));
+        let joined = world.joined(ticket).unwrap();
+        let ticket = world.sync(&joined, &[(&joined.member, b"all")]);
+        world.synced(ticket).unwrap();
+    }
+    let more = world.coordinator.held_bytes() - held;
+    assert!((9 * 255..9 * 1_024).contains(&more), "ten are remembered, not {more} bytes");
+}
+
+#[test]
+fn more_offsets_than_a_group_may_hold_are_refused() {
+    let mut world =
+        World::new(GroupSettings { offset_metadata_bytes_max: 30_000, ..GroupSettings::default() });
+    let request = |partitions: core::ops::Range<u32>| {
+        let offset = |partition| CommitOffset {
+            topic: TOPIC.into(),
+            partition: PartitionIndex(partition),
+            metadata: "x".repeat(30_000),
+            ..CommitOffset::default()
+        };
+        let offsets = partitions.map(offset).collect();
+        Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None })
+    };
+    assert!(matches!(world.answer(request(0..400)), Answer::Commit(Ok(_))));
+    assert_eq!(world.answer(request(400..500)), Answer::Commit(Err(GroupError::TooLarge)));
+    world.coordinator.set_room(0);
+    let passing = world.answer(request(400..401));
+    assert_eq!(passing, Answer::Commit(Err(GroupError::Full)), "other groups may go");
+    assert!(
+        matches!(world.answer(request(0..400)), Answer::Commit(Ok(_))),
+        "those that are there may change"
+    );
+    assert_eq!(delete(&mut world), Answer::Delete(Ok(())));
+}
+
+#[test]
+fn metadata_is_measured_in_characters() {
+    let mut world = World::new(GroupSettings::default());
+    let mut commit = |metadata: String| {
+        let offset = CommitOffset { topic: TOPIC.into(), metadata, ..CommitOffset::default() };
+        let commit = CommitOffsets { from: nobody(), offsets: vec![offset], retention: None };
+        let Answer::Commit(Ok(results)) = world.answer(Request::Commit(commit)) else { panic!("refused") };
+        results
+    };
+    assert_eq!(commit("\u{e9}".repeat(4_096)), [Ok(())]);
+    assert_eq!(commit("\u{e9}".repeat(4_097)), [Err(GroupError::MetadataTooLarge)]);
+    // Two each, for Java.
+    assert_eq!(commit("\u{1f600}".repeat(2_048)), [Ok(())]);
+    assert_eq!(commit("\u{1f600}".repeat(2_049)), [Err(GroupError::MetadataTooLarge)]);
+}

@@ -1,0 +1,170 @@
+//! Whatever members, log and coordinator go through: nobody reads what another one reads, and no offset is lost.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proptest::prelude::*;
+use ringmain_metadata::coordinator_settings::GroupSettings;
+
+use super::client::{Client, PARTITIONS};
+use super::world::{World, nobody};
+use crate::groups::GroupError;
+
+const CLIENTS: usize = 5;
+
+#[derive(Clone, Debug)]
+enum Step {
+    Start(usize),
+    Stop(usize),
+    Crash(usize),
+    /// All clients act, then so much time passes, in ms.
+    Turns(u8, u16),
+    Commit(usize, u32),
+    /// The log is done with so many batches, and refuses the next one.
+    Write(u8, bool),
+    /// Whether the log takes its time from now on.
+    Slow(bool),
+    /// The coordinator moves.
+    Restart,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let client = 0..CLIENTS;
+    prop_oneof![
+        3 => client.clone().prop_map(Step::Start),
+        1 => client.clone().prop_map(Step::Stop),
+        1 => client.clone().prop_map(Step::Crash),
+        6 => (1..6_u8, prop_oneof![1..200_u16, 1..20_000_u16]).prop_map(|(turns, ms)| Step::Turns(turns, ms)),
+        6 => (client, 0..PARTITIONS).prop_map(|(client, partition)| Step::Commit(client, partition)),
+        3 => (0..4_u8, prop::bool::weighted(0.2)).prop_map(|(batches, fails)| Step::Write(batches, fails)),
+        1 => any::<bool>().prop_map(Step::Slow),
+        1 => Just(Step::Restart),
+    ]
+}
+
+/// Offsets of one partition: they only grow, so that each is known by its number.
+#[derive(Debug, Default)]
+struct Offsets {
+    next: i64,
+    acknowledged: Option<i64>,
+}
+
+struct Run {
+    world: World,
+    clients: Vec<Client>,
+    offsets: BTreeMap<u32, Offsets>,
+}
+
+impl Run {
+    fn new() -> Self {
+        let settings =
+            GroupSettings { initial_rebalance_delay: Duration::from_secs(1), ..GroupSettings::default() };
+        // The last two have ids that they keep.
+        let client = |place: usize| Client::new("app", (place >= 3).then(|| format!("i{place}")).as_deref());
+        Self {
+            world: World::new(settings),
+            clients: (0..CLIENTS).map(client).collect(),
+            offsets: BTreeMap::new(),
+        }
+    }
+
+    fn take(&mut self, step: &Step) {
+        match *step {
+            Step::Start(client) => self.clients[client].start(),
+            Step::Stop(client) => self.clients[client].stop(&mut self.world),
+            Step::Crash(client) => self.clients[client].crash(),
+            Step::Turns(turns, ms) => {
+                for _ in 0..turns {
+                    self.turn();
+                    self.world.wait(Duration::from_millis(ms.into()));
+                }
+            }
+            Step::Commit(client, place) => {
+                let next = self.offsets.values().map(|offsets| offsets.next).max().unwrap_or(0) + 1;
+                if let Some(partition) = self.clients[client].commit(&mut self.world, place, next) {
+                    self.offsets.entry(partition).or_default().next = next;
+                }
+            }
+            Step::Write(batches, fails) => self.world.write_some(batches, fails),
+            Step::Slow(is_slow) => self.world.set_slow(is_slow),
+            Step::Restart => self.world.restart(),
+        }
+        self.check();
+    }
+
+    fn turn(&mut self) {
+        for client in &mut self.clients {
+            client.turn(&mut self.world);
+            for (partition, offset) in client.acknowledged.drain(..) {
+                let acknowledged = &mut self.offsets.entry(partition).or_default().acknowledged;
+                *acknowledged = (*acknowledged).max(Some(offset));
+            }
+        }
+    }
+
+    fn check(&mut self) {
+        let mut owners: BTreeMap<(i32, u32), usize> = BTreeMap::new();
+        for (place, client) in self.clients.iter().enumerate() {
+            for (generation, partition) in client
+                .reads()
+                .into_iter()
+                .flat_map(|(generation, has)| has.into_iter().map(move |partition| (generation, partition)))
+            {
+                let other = owners.insert((generation, partition), place);
+                assert_eq!(other, None, "two read partition {partition} in generation {generation}");
+            }
+        }
+        for (&partition, offsets) in &self.offsets {
+            let committed = self.world.committed(partition);
+            assert!(committed >= offsets.acknowledged, "{partition}: {committed:?} after {offsets:?}");
+            assert!(committed <= Some(offsets.next), "{partition}: {committed:?} was never committed");
+        }
+    }
+
+    /// All is well again: whoever runs reads its share soon, and what the log holds is what the coordinator knows.
+    fn heal(&mut self) {
+        self.world.is_slow = false;
+        self.world.poll();
+        self.clients[0].start();
+        let mut shares = Vec::new();
+        for _ in 0..1_000 {
+            self.turn();
+            self.check();
+            let reads: Vec<_> = self.clients.iter().filter_map(Client::reads).collect();
+            shares = reads.iter().map(|(_, partitions)| partitions.len()).collect();
+            let running = self.clients.iter().filter(|client| client.is_running()).count();
+            let same = reads.windows(2).all(|pair| pair[0].0 == pair[1].0);
+            if same && reads.len() == running && shares.iter().sum::<usize>() == PARTITIONS as usize {
+                self.world.restart();
+                self.check();
+                return;
+            }
+            self.world.wait(Duration::from_millis(500));
+        }
+        panic!("after 500 s without faults members still have {shares:?}: {:?}", self.clients);
+    }
+}
+
+#[test]
+fn a_group_that_was_gone_takes_no_assignments_of_the_one_before() {
+    let mut run = Run::new();
+    // The log has not taken the assignments of the first member yet when that leaves, and the group goes with it.
+    let join = [Step::Slow(true), Step::Start(1), Step::Turns(2, 1), Step::Turns(2, 1_000)];
+    let follow = [Step::Start(0), Step::Stop(1), Step::Turns(2, 1), Step::Turns(2, 1_000)];
+    join.iter().chain(&follow).for_each(|step| run.take(step));
+    run.heal();
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(500))]
+
+    #[test]
+    fn nobody_reads_what_another_reads_and_acknowledged_offsets_stay(
+        steps in prop::collection::vec(step(), 1..80)
+    ) {
+        let mut run = Run::new();
+        steps.iter().for_each(|step| run.take(step));
+        run.heal();
+        prop_assert_eq!(run.world.commit(nobody(), 0, 1), Err(GroupError::UnknownMember));
+    }
+}

@@ -1,0 +1,71 @@
+//! How often members of the consumer protocol are to say that they live, and for how long they may be silent.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ringmain_metadata::coordinator_settings::OwnTimes;
+use ringmain_wire::ids::TopicId;
+
+use super::world::{GROUP, TOPIC, World};
+use crate::groups::{Answer, ConsumerHeartbeat, Request, TopicShape};
+
+/// A member says that it lives; at first, that it joins. How soon it is to do so again.
+fn beat(world: &mut World, epoch: i32) -> Duration {
+    let beat = ConsumerHeartbeat {
+        group: GROUP.into(),
+        member: "a".into(),
+        epoch,
+        rebalance_timeout: Some(Duration::from_secs(60)),
+        topics: Some(vec![TOPIC.into()]),
+        partitions: (epoch == 0).then(BTreeSet::new),
+        ..ConsumerHeartbeat::default()
+    };
+    match world.answer(Request::ConsumerHeartbeat(beat)) {
+        Answer::ConsumerHeartbeat(Ok(heard)) => heard.heartbeat_every,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The session timeouts of all members.
+fn described(world: &mut World) -> Vec<Duration> {
+    match world.answer(Request::Describe(GROUP.into())) {
+        Answer::Describe(Ok(group)) => group.members.iter().map(|member| member.session_timeout).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_group_has_the_times_of_all_groups_until_it_has_its_own() {
+    let seconds = Duration::from_secs;
+    let mut world = World::quick();
+    world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TopicId([1; 16]), partitions: 1 });
+    assert_eq!((beat(&mut world, 0), described(&mut world)), (seconds(5), vec![seconds(45)]));
+    world.topics.1 = OwnTimes { heartbeat_every: Some(seconds(15)), session_timeout: Some(seconds(60)) };
+    assert_eq!((beat(&mut world, 1), described(&mut world)), (seconds(15), vec![seconds(60)]));
+    world.wait(seconds(59));
+    assert_eq!(described(&mut world).len(), 1);
+    world.wait(seconds(2));
+    assert!(described(&mut world).is_empty());
+}
+
+#[test]
+fn a_group_keeps_its_own_times_when_its_coordinator_moves() {
+    let seconds = Duration::from_secs;
+    let mut world = World::quick();
+    world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TopicId([1; 16]), partitions: 1 });
+    world.topics.1 = OwnTimes { heartbeat_every: Some(seconds(15)), session_timeout: Some(seconds(60)) };
+    world.settings.consumer_session_timeout = seconds(6);
+    assert_eq!(beat(&mut world, 0), seconds(15));
+    world.restart();
+    world.wait(seconds(15));
+    assert_eq!(described(&mut world), [seconds(60)]);
+}
+
+#[test]
+fn members_are_heard_in_time_also_where_only_one_of_the_times_is_the_groups_own() {
+    let mut world = World::quick();
+    world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TopicId([1; 16]), partitions: 1 });
+    world.coordinator.settings.consumer_session_timeout = Duration::from_secs(6);
+    world.topics.1.heartbeat_every = Some(Duration::from_secs(15));
+    assert_eq!(beat(&mut world, 0), Duration::from_secs(2));
+}

@@ -1,0 +1,354 @@
+//! A coordinator, its log, and the clock.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_access::permissions;
+use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
+
+use super::assignment::subscription;
+use crate::groups::{
+    Allowance, Answer, Append, BATCH_BYTES_MAX, Caller, CommitOffset, CommitOffsets, Coordinator,
+    FetchOffsets, GroupError, JoinGroup, Joined, Loading, Protocol, Request, SyncGroup, Synced, Ticket,
+    TopicShape, Topics,
+};
+
+pub(super) const GROUP: &str = "readers";
+pub(super) const TOPIC: &str = "orders";
+
+const BEGINNING_MS: i64 = 1_700_000_000_000;
+
+/// The topics that there are; where none is named, all that anybody may mean, but for one. And what the group has set for itself.
+#[derive(Default)]
+pub(super) struct Shapes(pub(super) BTreeMap<String, TopicShape>, pub(super) OwnTimes);
+
+impl Topics for Shapes {
+    fn find(&self, name: &str) -> Option<TopicShape> {
+        if self.0.is_empty() {
+            return (name != "gone").then_some(TopicShape { id: TopicId([7; 16]), partitions: u32::MAX });
+        }
+        self.0.get(name).copied()
+    }
+
+    fn names(&self, after: Option<&str>, count: usize) -> Vec<String> {
+        let behind = self.0.keys().filter(|name| after.is_none_or(|after| name.as_str() > after));
+        behind.take(count).cloned().collect()
+    }
+
+    fn is_for_patterns(&self, _: &str) -> bool {
+        true
+    }
+
+    fn shows(&self, _: permissions::Caller<'_>, _: &str) -> bool {
+        true
+    }
+
+    fn own_times(&self, _: &str) -> OwnTimes {
+        self.1
+    }
+}
+
+/// One coordinator and all around it. Batches are durable as soon as they are handed out, unless `is_slow`.
+pub(super) struct World {
+    pub(super) now: Now,
+    /// By how much somebody has set the wall clock ahead.
+    pub(super) clock_ahead: Duration,
+    pub(super) coordinator: Coordinator,
+    pub(super) settings: GroupSettings,
+    pub(super) topics: Shapes,
+    /// What is durable.
+    pub(super) log: Vec<Bytes>,
+    /// What is being written.
+    pub(super) writing: VecDeque<Append>,
+    pub(super) is_slow: bool,
+    pub(super) answers: BTreeMap<Ticket, Answer>,
+    /// Steps of what takes long that are done at once, before something else happens.
+    pub(super) steps: usize,
+    pub(super) asked: u64,
+    answered: u64,
+    starts: u64,
+}
+
+impl World {
+    pub(super) fn new(settings: GroupSettings) -> Self {
+        let now = Now { mono: Mono(0), wall: TimestampMs(BEGINNING_MS) };
+        Self {
+            now,
+            clock_ahead: Duration::ZERO,
+            coordinator: Coordinator::new(now, settings.clone(), 1),
+            settings,
+            topics: Shapes::default(),
+            log: Vec::new(),
+            writing: VecDeque::new(),
+            is_slow: false,
+            answers: BTreeMap::new(),
+            steps: usize::MAX,
+            asked: 0,
+            answered: 0,
+            starts: 1,
+        }
+    }
+
+    /// With a first generation that begins at once.
+    pub(super) fn quick() -> Self {
+        Self::new(GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() })
+    }
+
+    pub(super) fn ask(&mut self, request: Request) -> Ticket {
+        self.asked += 1;
+        let ticket = Ticket(self.asked);
+        self.coordinator.handle(self.now, ticket, request, &self.topics);
+        self.poll();
+        ticket
+    }
+
+    /// Asks what is answered at once, as long as the log is quick.
+    pub(super) fn answer(&mut self, request: Request) -> Answer {
+        let ticket = self.ask(request);
+        self.take(ticket).expect("an answer")
+    }
+
+    pub(super) fn take(&mut self, ticket: Ticket) -> Option<Answer> {
+        self.answers.remove(&ticket)
+    }
+
+    /// Lets time pass, with everything that expires on its way.
+    pub(super) fn wait(&mut self, span: Duration) {
+        let end = self.now.mono + span;
+        while self.coordinator.has_work() {
+            self.poll();
+        }
+        while let Some(next) = self.coordinator.deadline().filter(|&next| next <= end) {
+            self.set_time(next.max(self.now.mono));
+            self.coordinator.handle_time(self.now);
+            self.poll();
+            while self.coordinator.has_work() {
+                self.poll();
+            }
+        }
+        self.set_time(end);
+    }
+
+    fn set_time(&mut self, mono: Mono) {
+        let passed = Duration::from_nanos(mono.0) + self.clock_ahead;
+        let wall = TimestampMs(BEGINNING_MS + i64::try_from(passed.as_millis()).unwrap());
+        self.now = Now { mono, wall };
+    }
+
+    /// Carries out what the coordinator wants.
+    pub(super) fn poll(&mut self) {
+        self.coordinator.work(self.now, &self.topics, &mut Allowance::new(self.steps));
+        self.poll_log();
+        while self.steps == usize::MAX && self.coordinator.out.journal.is_settling() {
+            self.poll();
+        }
+    }
+
+    /// The same without what takes long.
+    pub(super) fn poll_log(&mut self) {
+        loop {
+            while let Some(append) = self.coordinator.poll_append() {
+                self.writing.push_back(append);
+            }
+            while let Some((ticket, answer)) = self.coordinator.poll_answer() {
+                self.handle_answer(ticket, answer);
+            }
+            if self.is_slow || !self.write(Ok(())) {
+                break;
+            }
+        }
+    }
+
+    /// The log is done with so many batches, and refuses the next one if it `fails`.
+    pub(super) fn write_some(&mut self, batches: u8, fails: bool) {
+        for _ in 0..batches {
+            self.write(Ok(()));
+        }
+        if fails {
+            self.write(Err(GroupError::Unavailable));
+        }
+        self.poll();
+    }
+
+    /// Whether the log takes its time from now on.
+    pub(super) fn set_slow(&mut self, is_slow: bool) {
+        self.is_slow = is_slow;
+        self.poll();
+    }
+
+    /// The log is done with its oldest batch. Whether there was one.
+    pub(super) fn write(&mut self, result: Result<(), GroupError>) -> bool {
+        let Some(Append { number, batch, .. }) = self.writing.pop_front() else { return false };
+        if result.is_ok() {
+            self.log.push(batch);
+        }
+        self.coordinator.handle_appended(self.now, number, result);
+        true
+    }
+
+    fn handle_answer(&mut self, ticket: Ticket, answer: Answer) {
+        self.answered += 1;
+        assert!(self.answers.insert(ticket, answer).is_none(), "{ticket:?} was answered twice");
+    }
+
+    /// The groups as the log has them.
+    pub(super) fn reload(&mut self) -> Coordinator {
+        let mut loading = Loading::default();
+        for batch in &self.log {
+            loading.handle_batch(batch).unwrap();
+        }
+        assert_eq!(loading.passed(), super::super::Passed::default());
+        self.starts += 1;
+        loading.finish(self.now, self.settings.clone(), self.starts, &self.topics)
+    }
+
+    /// Compaction leaves the last record of each key, and in the end nothing of what was deleted.
+    pub(super) fn compact(&mut self) {
+        let mut records: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
+        for batch in &self.log {
+            for record in &RecordReader::new(batch, BATCH_BYTES_MAX).unwrap() {
+                let record = record.unwrap();
+                let key = record.key.unwrap().to_vec();
+                records.retain(|(known, _)| *known != key);
+                records.push((key, record.value.map(<[u8]>::to_vec)));
+            }
+        }
+        let mut builder = BatchBuilder::new(Codec::None);
+        for (key, value) in &records {
+            if let Some(value) = value {
+                builder.append(self.now.wall, Some(key), Some(value), &[]);
+            }
+        }
+        self.log.clear();
+        if !builder.is_empty() {
+            self.log.push(builder.finish().unwrap());
+        }
+    }
+
+    /// The coordinator moves: what is being written may be lost. Whoever waited is told.
+    pub(super) fn restart(&mut self) {
+        let next = self.reload();
+        self.writing.clear();
+        let last = core::mem::replace(&mut self.coordinator, next);
+        for (ticket, answer) in last.close(self.now) {
+            self.handle_answer(ticket, answer);
+        }
+        assert_eq!(self.answered, self.asked, "everybody who asked was answered");
+        self.poll();
+    }
+
+    /// Joins with the id that the coordinator wants it to have. Gives the ticket of the request that counts.
+    pub(super) fn join(&mut self, join: JoinGroup) -> Ticket {
+        let ticket = self.ask(Request::Join(join.clone()));
+        match self.answers.get(&ticket) {
+            Some(Answer::Join(Err(GroupError::MemberIdRequired(id)))) => {
+                let member = id.to_string();
+                self.take(ticket);
+                self.ask(Request::Join(JoinGroup { member, ..join }))
+            }
+            _ => ticket,
+        }
+    }
+
+    pub(super) fn joined(&mut self, ticket: Ticket) -> Result<Joined, GroupError> {
+        match self.take(ticket) {
+            Some(Answer::Join(joined)) => joined,
+            other => panic!("not joined: {other:?}"),
+        }
+    }
+
+    /// Asks for an assignment; as a leader with one for everybody.
+    pub(super) fn sync(&mut self, joined: &Joined, assignments: &[(&str, &'static [u8])]) -> Ticket {
+        let assignments =
+            assignments.iter().map(|&(id, assignment)| (id.to_owned(), Bytes::from_static(assignment)));
+        self.ask(Request::Sync(SyncGroup {
+            from: caller(joined),
+            assignments: assignments.collect(),
+            ..SyncGroup::default()
+        }))
+    }
+
+    pub(super) fn synced(&mut self, ticket: Ticket) -> Result<Synced, GroupError> {
+        match self.take(ticket) {
+            Some(Answer::Sync(synced)) => synced,
+            other => panic!("not synced: {other:?}"),
+        }
+    }
+
+    /// One member, alone in a stable group.
+    pub(super) fn settle_alone(&mut self, join: JoinGroup) -> Joined {
+        let ticket = self.join(join);
+        let joined = self.joined(ticket).unwrap();
+        let ticket = self.sync(&joined, &[(&joined.member, b"all")]);
+        assert_eq!(self.synced(ticket).unwrap().assignment, "all");
+        joined
+    }
+
+    pub(super) fn commit(&mut self, from: Caller, partition: u32, offset: i64) -> Result<(), GroupError> {
+        match self.answer(commit(from, partition, offset)) {
+            Answer::Commit(Ok(results)) => results.into_iter().collect(),
+            Answer::Commit(Err(error)) => Err(error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    pub(super) fn committed(&mut self, partition: u32) -> Option<i64> {
+        // As tools do: who names partitions uses them.
+        let fetch = FetchOffsets { group: GROUP.to_owned(), topics: None, member: None, wants_stable: false };
+        match self.answer(Request::FetchOffsets(fetch)) {
+            Answer::FetchOffsets(Ok(topics)) => {
+                let topic = topics.into_iter().find(|topic| topic.topic == TOPIC)?;
+                let mut partitions = topic.partitions.into_iter();
+                let (_, committed) = partitions.find(|(index, _)| index.get() == partition)?;
+                committed.map(|committed| committed.offset.get())
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+pub(super) fn commit(from: Caller, partition: u32, offset: i64) -> Request {
+    let offset = CommitOffset {
+        topic: TOPIC.to_owned(),
+        partition: PartitionIndex(partition),
+        offset: Offset(offset),
+        ..CommitOffset::default()
+    };
+    Request::Commit(CommitOffsets { from, offsets: vec![offset], ..CommitOffsets::default() })
+}
+
+/// How a member speaks once it has joined.
+pub(super) fn caller(joined: &Joined) -> Caller {
+    let Joined { member, generation, .. } = joined;
+    Caller { group: GROUP.to_owned(), member: member.to_string(), generation: *generation, instance: None }
+}
+
+/// Who is no member, such as a tool.
+pub(super) fn nobody() -> Caller {
+    Caller { group: GROUP.to_owned(), generation: -1, ..Caller::default() }
+}
+
+/// A consumer of the topic, as clients join by default.
+pub(super) fn consumer(client_id: &str) -> JoinGroup {
+    JoinGroup {
+        group: GROUP.to_owned(),
+        client_id: client_id.to_owned(),
+        client_host: "/127.0.0.1".to_owned(),
+        protocol_type: "consumer".to_owned(),
+        protocols: vec![Protocol { name: "range".to_owned(), metadata: subscription(&[TOPIC]) }],
+        session_timeout: Duration::from_secs(45),
+        rebalance_timeout: Duration::from_secs(300),
+        takes_member_id: true,
+        can_skip_assignment: true,
+        ..JoinGroup::default()
+    }
+}
+
+/// The same with an id that it keeps over restarts.
+pub(super) fn static_consumer(instance: &str) -> JoinGroup {
+    JoinGroup { instance: Some(instance.to_owned()), ..consumer("static") }
+}

@@ -1,0 +1,464 @@
+//! The coordinator of the transactional ids in one partition of `__transaction_state`.
+//!
+//! An id has one change at a time. What is asked meanwhile waits its turn, so that clients need not ask again. A change that the log has
+//! not confirmed may be there all the same: it is written until it is confirmed, and nothing else is decided before.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, CoordinatorPosition, Marker, RecordReader};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
+use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+
+use super::rules::{self, NewId, PARTITIONS_MAX, TOPICS_MAX, Verdict};
+use super::transaction::{State, Transaction};
+use super::{Name, record};
+
+/// How long a wish waits for its turn, or for the log, before its client is told to ask again.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Before the log or a partition is asked again: twice as long each time, up to the second.
+const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
+/// That a transaction has ended everywhere is logged after so long, unless the next one has begun: without that record the next
+/// coordinator only sends its markers once more.
+const COMPLETION_LOGGED_AFTER: Duration = Duration::from_millis(100);
+/// An id that is not used for so long is forgotten (`transactional.id.expiration.ms`).
+const EXPIRY: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// Bytes of ids that one coordinator keeps, each counted with what else it takes: above a million short ones on all of them.
+const BYTES_MAX: usize = 16 << 20;
+const ID_BYTES: usize = 400;
+/// Records gather up to so many bytes in a batch.
+const BATCH_BYTES: usize = 256 << 10;
+/// Ids that are looked at in one go.
+const IDS_AT_ONCE: usize = 256;
+
+/// Names a wish until it is answered.
+pub(super) type Ticket = u64;
+
+/// A batch for the coordinator's partition.
+#[derive(Debug)]
+pub struct Append {
+    /// To be named when it is committed, or when nobody knows.
+    pub number: u64,
+    pub batch: Bytes,
+}
+
+/// A marker for a partition.
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    pub(super) id: Name,
+    pub partition: PartitionId,
+    pub marker: Marker,
+    /// When this coordinator has sent it first.
+    pub since: Mono,
+}
+
+/// Answers for the ids of one partition. After every `handle` call, [`work`](Self::work) and the `poll` methods say what to do.
+#[derive(Debug)]
+pub struct Coordinator {
+    epoch: LeaderEpoch,
+    ids: BTreeMap<Name, Entry>,
+    bytes: usize,
+    /// Ids about which something may have to be done,
+    touched: BTreeSet<Name>,
+    /// and when others have something.
+    timers: BTreeSet<(Mono, Name)>,
+    /// Records for the next batch, with the ids whose changes they are.
+    gathering: Option<(BatchBuilder, Vec<(Name, u32)>)>,
+    in_flight: BTreeMap<u64, Vec<(Name, u32)>>,
+    appended: u64,
+    deliveries: VecDeque<Delivery>,
+    answers: VecDeque<(Ticket, Answer)>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    /// What the log says, and where; but that it has ended everywhere is known here first.
+    logged: Option<(Transaction, Offset)>,
+    /// What it is to say next; nothing where the id is to be forgotten.
+    change: Option<Option<Transaction>>,
+    is_being_written: bool,
+    asked: VecDeque<Asked>,
+    /// Partitions that are not known to have their markers,
+    unmarked: BTreeSet<PartitionId>,
+    /// and those of them to which none is on its way.
+    unsent: BTreeSet<PartitionId>,
+    /// When the log began to say what it does, as far as this coordinator knows.
+    since: Mono,
+    /// Not before then is the log or a partition asked again, and for so long it was put off last.
+    retry: (Mono, Duration),
+    /// When it is to be logged that its transaction has ended everywhere.
+    completion_due: Option<Mono>,
+    /// When its transaction times out, or the id expires.
+    over_at: Option<Mono>,
+    timer: Option<Mono>,
+}
+
+#[derive(Debug)]
+struct Asked {
+    ticket: Ticket,
+    wish: Wish,
+    until: Mono,
+    /// The change under way grants it.
+    is_granted: bool,
+}
+
+impl Entry {
+    fn known(&self) -> Option<&Transaction> {
+        self.logged.as_ref().map(|(transaction, _)| transaction)
+    }
+
+    fn is_free(&self) -> bool {
+        self.change.is_none() && self.unmarked.is_empty()
+    }
+
+    /// The log says that from now on.
+    fn set_logged(&mut self, now: Now, logged: Option<(Transaction, Offset)>) {
+        self.logged = logged;
+        (self.since, self.retry, self.completion_due) = (now.mono, (now.mono, Duration::ZERO), None);
+        let known = self.logged.as_ref().map(|(transaction, _)| transaction);
+        self.over_at = known.map(|known| match known.state {
+            State::Ongoing => after(now, known.started, Duration::from_millis(known.timeout_ms.into())),
+            _ => after(now, known.updated, EXPIRY),
+        });
+        if let Some(known) = known.filter(|known| known.state.is_ending()) {
+            self.unmarked = known.partitions().collect();
+            self.unsent = self.unmarked.clone();
+            self.complete_if_marked(now.mono);
+        }
+    }
+
+    fn complete_if_marked(&mut self, now: Mono) {
+        if let Some((transaction, _)) = self.logged.as_mut().filter(|_| self.unmarked.is_empty()) {
+            transaction.complete();
+            self.completion_due = Some(now + COMPLETION_LOGGED_AFTER);
+        }
+    }
+
+    fn put_off(&mut self, now: Mono) {
+        if self.retry.0 <= now {
+            let pause = (self.retry.1 * 2).clamp(RETRY_AFTER.0, RETRY_AFTER.1);
+            self.retry = (now + pause, pause);
+        }
+    }
+
+    /// What is said to a wish that holds.
+    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, wish: &Wish) -> Answer {
+        let Some((known, offset)) = &self.logged else { return Code::UnknownId.into() };
+        match wish {
+            Wish::Enrol { .. } => Answer::Enrolled(CoordinatorPosition { epoch, offset: *offset }),
+            Wish::Describe => Answer::Described(vec![known.describe(id, now, &self.unmarked)]),
+            Wish::Init { .. } | Wish::End { .. } | Wish::Abort | Wish::AbortOnly(_) => {
+                Answer::Holder(known.holder)
+            }
+        }
+    }
+
+    /// Further partitions that wait for the same transaction go into the same record.
+    fn enrol_others(&mut self, next: &mut Transaction) {
+        let mut count = next.partition_count();
+        for asked in self.asked.iter_mut().skip(1) {
+            let Wish::Enrol { holder, topics, only_checks: false } = &asked.wish else { break };
+            count += topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
+            if *holder != next.holder
+                || count > PARTITIONS_MAX
+                || next.topics.len() + topics.len() > TOPICS_MAX
+            {
+                break;
+            }
+            next.add(topics);
+            asked.is_granted = true;
+        }
+    }
+
+    /// When something is to be done although nothing happens.
+    fn deadline(&self, now: Mono) -> Option<Mono> {
+        let is_put_off = self.change.is_some() && !self.is_being_written || !self.unsent.is_empty();
+        let lacks_id = self.is_free() && !self.asked.is_empty();
+        let deadlines = [
+            self.asked.front().map(|asked| asked.until),
+            is_put_off.then_some(self.retry.0),
+            lacks_id.then_some(now + RETRY_AFTER.0),
+            self.completion_due,
+            self.over_at.filter(|_| self.is_free()),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+}
+
+/// Refuses what can be no transactional id.
+pub fn check_id(id: &str) -> Result<(), Answer> {
+    let problem = || Some("a transactional id has 1 to 32,767 bytes".to_owned());
+    if (1..=record::ID_BYTES_MAX).contains(&id.len()) {
+        Ok(())
+    } else {
+        Err(Answer::Refused(Code::InvalidRequest, problem()))
+    }
+}
+
+/// When `span` has passed since `time`. However far clocks are apart, that is no more than `span` from now.
+fn after(now: Now, time: TimestampMs, span: Duration) -> Mono {
+    let passed_ms = u64::try_from(now.wall.get().saturating_sub(time.get())).unwrap_or(0);
+    now.mono + span.saturating_sub(Duration::from_millis(passed_ms))
+}
+
+impl Coordinator {
+    /// One that leads its partition in `epoch`, and has yet to [read](Self::handle_batch) it.
+    pub fn new(epoch: LeaderEpoch) -> Self {
+        Self {
+            epoch,
+            ids: BTreeMap::new(),
+            bytes: 0,
+            touched: BTreeSet::new(),
+            timers: BTreeSet::new(),
+            gathering: None,
+            in_flight: BTreeMap::new(),
+            appended: 0,
+            deliveries: VecDeque::new(),
+            answers: VecDeque::new(),
+        }
+    }
+
+    /// Memory that its ids take, about, in bytes.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The next batch of its partition, before it is asked anything. Whether all its records can be read.
+    pub fn handle_batch(&mut self, now: Now, batch: &[u8]) -> Result<bool, BatchError> {
+        for found in RecordReader::new(batch, 0)?.records() {
+            let found = found?;
+            let offset = found.offset;
+            let Some((id, transaction)) = record::read(found) else { return Ok(false) };
+            let is_gone = transaction.is_none();
+            let entry = self.touch(&id);
+            *entry = Entry::default();
+            entry.set_logged(now, transaction.map(|transaction| (transaction, offset)));
+            if is_gone {
+                self.forget(&id);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Somebody wants something of an id. Every ticket is answered once.
+    pub fn handle(&mut self, now: Now, ticket: Ticket, id: &str, wish: Wish) {
+        let entry = self.ids.get(id);
+        // The log says so, whatever comes of what is being written: its markers will go there.
+        let is_enrolled = |known: &Transaction| matches!(&wish, Wish::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
+        let answer = match entry {
+            _ if let Err(refusal) = check_id(id) => refusal,
+            Some(entry) if wish == Wish::Describe || entry.known().is_some_and(is_enrolled) => {
+                entry.granted(now.wall, id, self.epoch, &wish)
+            }
+            None if matches!(wish, Wish::Init { .. }) && self.bytes >= BYTES_MAX => {
+                let problem =
+                    "the coordinator has no room for further transactional ids; use the same ones again";
+                Answer::Refused(Code::Unavailable, Some(problem.to_owned()))
+            }
+            _ => {
+                let asked = Asked { ticket, wish, until: now.mono + PATIENCE, is_granted: false };
+                return self.touch(id).asked.push_back(asked);
+            }
+        };
+        self.answers.push_back((ticket, answer));
+    }
+
+    /// Its ids, or those whose transactions have not ended everywhere.
+    pub fn list(&self, now: TimestampMs, only_open: bool) -> Vec<TransactionDescription> {
+        let described = self.ids.iter().filter_map(|(id, entry)| {
+            let known = entry.known().filter(|known| !only_open || known.state.is_open())?;
+            Some(known.describe(id, now, &entry.unmarked))
+        });
+        described.collect()
+    }
+
+    /// A batch is committed at this offset; or it was refused, or nobody knows.
+    pub fn handle_appended(&mut self, now: Now, number: u64, base_offset: Option<Offset>) {
+        for (id, place) in self.in_flight.remove(&number).unwrap_or_default() {
+            let Some(entry) = self.ids.get_mut(&id) else { continue };
+            entry.is_being_written = false;
+            if let Some(offset) = base_offset {
+                let logged =
+                    entry.change.take().flatten().map(|transaction| (transaction, offset.plus(place)));
+                entry.set_logged(now, logged);
+                while let Some(asked) = entry.asked.pop_front_if(|asked| asked.is_granted) {
+                    self.answers
+                        .push_back((asked.ticket, entry.granted(now.wall, &id, self.epoch, &asked.wish)));
+                }
+            } else {
+                entry.put_off(now.mono);
+            }
+            self.touched.insert(id);
+        }
+    }
+
+    /// A partition has its marker for good, or is gone; or that is not known.
+    pub fn handle_delivered(&mut self, now: Mono, delivery: Delivery, is_marked: bool) {
+        let Delivery { id, partition, .. } = delivery;
+        let Some(entry) = self.ids.get_mut(&id) else { return };
+        if !is_marked {
+            entry.unsent.insert(partition);
+            entry.put_off(now);
+        } else if entry.unmarked.remove(&partition) {
+            entry.complete_if_marked(now);
+        }
+        self.touched.insert(id);
+    }
+
+    /// When it has something to do by itself.
+    pub fn deadline(&self) -> Option<Mono> {
+        if self.touched.is_empty() && self.answers.is_empty() {
+            self.timers.first().map(|(at, _)| *at)
+        } else {
+            Some(Mono(0))
+        }
+    }
+
+    /// Goes on with some ids about which something is to be done.
+    pub fn work(&mut self, now: Now, new_id: NewId<'_>) {
+        for _ in 0..IDS_AT_ONCE {
+            let due = self.timers.first().filter(|(at, _)| *at <= now.mono).map(|(_, id)| id.clone());
+            let Some(id) = self.touched.pop_first().or(due) else { break };
+            let Some(mut entry) = self.ids.remove(&id) else { continue };
+            self.decide(now, &id, &mut entry, new_id);
+            self.carry_out(now, &id, &mut entry);
+            if let Some(at) = entry.timer {
+                self.timers.remove(&(at, id.clone()));
+            }
+            entry.timer = entry.deadline(now.mono);
+            self.timers.extend(entry.timer.map(|at| (at, id.clone())));
+            let is_void = entry.logged.is_none() && entry.change.is_none() && entry.asked.is_empty();
+            self.ids.insert(id.clone(), entry);
+            if is_void {
+                self.forget(&id);
+            }
+            if self
+                .gathering
+                .as_ref()
+                .is_some_and(|(builder, _)| builder.size_estimate_bytes() >= BATCH_BYTES)
+            {
+                break;
+            }
+        }
+    }
+
+    /// Answers what can be, up to the next change.
+    fn decide(&mut self, now: Now, id: &Name, entry: &mut Entry, new_id: NewId<'_>) {
+        let is_over = entry.is_free() && entry.over_at.is_some_and(|at| at <= now.mono);
+        if let Some(known) = entry.known().filter(|known| is_over && known.state == State::Ongoing) {
+            tracing::info!(
+                transactional_id = &**id,
+                timeout_ms = known.timeout_ms,
+                "a transaction is aborted: its time-out is over"
+            );
+            entry.change = Some(Some(rules::fenced(known, Some(known.holder), now.wall)));
+        } else if is_over {
+            entry.change = Some(None);
+        }
+        while entry.is_free()
+            && let Some(Asked { ticket, wish, .. }) = entry.asked.front()
+        {
+            let answer = match rules::judge(entry.known(), wish, now.wall, new_id) {
+                Err(code) => code.into(),
+                Ok(Verdict::Granted) => entry.granted(now.wall, id, self.epoch, wish),
+                Ok(Verdict::LacksId) => break,
+                Ok(Verdict::After(next)) => {
+                    entry.change = Some(Some(next));
+                    break;
+                }
+                Ok(Verdict::GrantedWith(mut next)) => {
+                    entry.asked[0].is_granted = true;
+                    if next.state == State::Ongoing {
+                        entry.enrol_others(&mut next);
+                    }
+                    entry.change = Some(Some(next));
+                    break;
+                }
+            };
+            self.answers.push_back((*ticket, answer));
+            entry.asked.pop_front();
+        }
+        let code = if entry.unmarked.is_empty() { Code::Unavailable } else { Code::Busy };
+        while let Some(asked) = entry.asked.pop_front_if(|asked| asked.until <= now.mono) {
+            self.answers.push_back((asked.ticket, code.into()));
+        }
+    }
+
+    /// Gives the log and partitions what they lack.
+    fn carry_out(&mut self, now: Now, id: &Name, entry: &mut Entry) {
+        if entry.change.is_some() {
+            entry.completion_due = None;
+        } else if entry.completion_due.take_if(|at| *at <= now.mono).is_some() {
+            // Once: behind a later change it would take that back.
+            record::append(&mut self.gathering().0, now.wall, id, entry.known());
+        }
+        if entry.retry.0 > now.mono {
+            return;
+        }
+        if let Some(change) = entry.change.as_ref().filter(|_| !entry.is_being_written) {
+            let (builder, changes) = self.gathering();
+            changes.push((id.clone(), builder.records()));
+            record::append(builder, now.wall, id, change.as_ref());
+            entry.is_being_written = true;
+        }
+        let Some((known, offset)) = &entry.logged else { return };
+        let marker = Marker {
+            producer: known.holder.producer,
+            epoch: known.holder.epoch,
+            commits: known.state == State::PrepareCommit,
+            coordinator_epoch: self.epoch,
+            decided_at: Some(*offset),
+            first: None,
+        };
+        let delivery = |partition| Delivery { id: id.clone(), partition, marker, since: entry.since };
+        self.deliveries.extend(core::mem::take(&mut entry.unsent).into_iter().map(delivery));
+    }
+
+    fn gathering(&mut self) -> &mut (BatchBuilder, Vec<(Name, u32)>) {
+        self.gathering.get_or_insert_with(|| (BatchBuilder::new(Codec::None), Vec::new()))
+    }
+
+    /// The next batch for the log. It is appended at once or not at all.
+    pub fn poll_append(&mut self) -> Option<Append> {
+        let (builder, changes) = self.gathering.take()?;
+        self.appended += 1;
+        self.in_flight.insert(self.appended, changes);
+        Some(Append { number: self.appended, batch: builder.finish().expect("it has records, and few") })
+    }
+
+    /// The next marker to be sent.
+    pub fn poll_delivery(&mut self) -> Option<Delivery> {
+        self.deliveries.pop_front()
+    }
+
+    /// The next answer.
+    pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
+        self.answers.pop_front()
+    }
+
+    /// Another one answers from now on: what is to be said to all who wait.
+    pub fn close(self) -> impl Iterator<Item = (Ticket, Answer)> {
+        let waiting = self.ids.into_values().flat_map(|entry| entry.asked);
+        self.answers.into_iter().chain(waiting.map(|asked| (asked.ticket, Code::NotLeader.into())))
+    }
+
+    /// What is kept of an id, to which something happens.
+    fn touch(&mut self, id: &str) -> &mut Entry {
+        let name = self.ids.get_key_value(id).map(|(name, _)| name.clone());
+        let name = name.unwrap_or_else(|| {
+            self.bytes += ID_BYTES + id.len();
+            Name::from(id)
+        });
+        self.touched.insert(name.clone());
+        self.ids.entry(name).or_default()
+    }
+
+    fn forget(&mut self, id: &Name) {
+        self.ids.remove(id);
+        self.touched.remove(id);
+        self.bytes -= ID_BYTES + id.len();
+    }
+}

@@ -1,0 +1,262 @@
+//! HTTP: metrics, REST and console, on a thread beside the shards.
+//!
+//! It reaches them as any program does, through the native client over loopback, and asks for each caller in his name; there is no second
+//! way to the data. Must never import: anything of this crate that serves, boots or hosts.
+
+mod answer;
+mod body;
+mod broker;
+mod callers;
+mod clock;
+mod cluster;
+mod coding;
+mod connections;
+mod console;
+mod entrance;
+mod exchange;
+mod groups;
+mod guard;
+mod health;
+mod link;
+mod live;
+mod logins;
+mod messages;
+mod metrics;
+mod openapi;
+mod passwords;
+mod port;
+mod problem;
+mod query;
+mod rate;
+mod room;
+mod routes;
+mod server;
+mod sizes;
+mod socket;
+mod streams;
+#[cfg(test)]
+mod testing;
+mod topics;
+mod traffic;
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::thread::{Builder, JoinHandle};
+
+use tokio::sync::{mpsc, watch};
+
+use self::body::BodyRoom;
+use self::callers::{Caller, Callers, Door};
+use self::entrance::Entrance;
+use self::guard::Names;
+use self::logins::Logins;
+use self::messages::Once;
+use self::metrics::Scrapes;
+pub use self::port::Port;
+use ringmain_access::certificates::UserRules;
+use ringmain_access::vouching::Voucher;
+use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
+use ringmain_tls::Tls;
+
+use self::rate::Rate;
+use self::room::AnswerRoom;
+use self::sizes::Sizes;
+use self::streams::Streams;
+use self::traffic::Traffic;
+
+/// Memory for records in bodies of requests, over all of them.
+const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Memory for answers and events that clients have not taken yet.
+const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// What the gateway is started with.
+#[derive(Debug)]
+pub struct GatewayOptions {
+    /// Where native clients connect.
+    pub native: SocketAddr,
+    /// Where the node's data lies, for metrics of its disk.
+    pub data_dir: PathBuf,
+    /// Names besides this host's own under which browsers may ask for it.
+    pub names: Vec<String>,
+    /// Requests a second that each address may send; any number without it.
+    pub rate: Option<NonZeroU32>,
+    /// Connections at once.
+    pub connections_max: usize,
+    /// Where clients belong that speak something else.
+    pub ports: ClientPorts,
+    /// Where clients may speak with TLS, and native ones, too.
+    pub tls: Option<Arc<Tls>>,
+    /// Who clients are by their certificates; none where they are not asked for one.
+    pub user_rules: Option<UserRules>,
+    /// What the shards believe it by for whom it asks.
+    pub voucher: Voucher,
+}
+
+/// The gateway's thread, as the node sees it.
+#[derive(Debug)]
+pub struct Gateway {
+    closing: watch::Sender<bool>,
+    /// Closes when the thread ends.
+    ended: mpsc::Receiver<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// What every request may need.
+#[derive(Debug)]
+struct App {
+    /// For what the node itself needs.
+    node: Caller,
+    /// The same for checking who comes in: answers keep the order of questions, and nobody is to wait at the door for other nodes.
+    porter: Caller,
+    callers: Callers,
+    logins: Logins,
+    traffic: Traffic,
+    scrapes: Scrapes,
+    sizes: Sizes,
+    body_room: BodyRoom,
+    answer_room: AnswerRoom,
+    once: Once,
+    streams: Arc<Streams>,
+    names: Names,
+    rate: Option<Mutex<Rate>>,
+    data_dir: PathBuf,
+    /// True from when the node stops: what waits for records waits no longer.
+    closing: watch::Receiver<bool>,
+}
+
+impl App {
+    fn new(options: GatewayOptions, closing: watch::Receiver<bool>) -> Self {
+        let GatewayOptions {
+            native, data_dir, names, rate, connections_max, tls, user_rules, voucher, ..
+        } = options;
+        let tls =
+            tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
+        let door = Door { native: reachable(native), tls, voucher: voucher.clone() };
+        Self {
+            node: door.open_for_node(),
+            porter: door.open_for_node(),
+            callers: Callers::new(door),
+            logins: Logins::new(user_rules.is_some(), voucher),
+            traffic: Traffic::default(),
+            scrapes: Scrapes::default(),
+            sizes: Sizes::default(),
+            body_room: BodyRoom::of(BODY_BYTES_MAX),
+            answer_room: AnswerRoom::of(ANSWER_BYTES_MAX),
+            once: Once::default(),
+            streams: Streams::new(connections_max),
+            names: Names::of_this_host(names),
+            rate: rate.map(|rate| Mutex::new(Rate::of(rate))),
+            data_dir,
+            closing,
+        }
+    }
+}
+
+impl Gateway {
+    /// Starts to serve on `port`; the first request connects to the broker. Returns the address that it has in the end.
+    ///
+    /// # Errors
+    /// When the operating system refuses the port, a thread or descriptors.
+    pub fn start(port: Port, options: GatewayOptions) -> io::Result<(Self, SocketAddr)> {
+        let connections_max = options.connections_max;
+        let entrance = Entrance::new(WrongPorts::new(options.ports), options.tls.clone())
+            .with_user_rules(options.user_rules.clone());
+        let listener = port.listen()?;
+        let address = listener.local_addr()?;
+        let (closing, is_closing) = watch::channel(false);
+        let (sender, ended) = mpsc::channel(1);
+        let (refused, is_refused) = std::sync::mpsc::channel();
+        let app = Arc::new(App::new(options, is_closing.clone()));
+        let serve = move || {
+            // Dropped last, also by a panic: the node hears of the end.
+            let _ended = sender;
+            // Made here, so that no failure drops it within the runtime of the node: that would be a panic.
+            let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(refused.send(error)),
+            };
+            drop(refused);
+            let router = routes::router(Arc::clone(&app));
+            runtime.block_on(async {
+                tokio::select! {
+                    () = server::serve(listener, router, is_closing, connections_max, entrance) => {}
+                    never = app.callers.close_idle() => match never {},
+                }
+            });
+            // Answers of the broker that nobody waits for any more.
+            runtime.shutdown_background();
+        };
+        let thread = Builder::new().name("http".to_owned()).spawn(serve)?;
+        match is_refused.recv() {
+            Ok(error) => Err(error),
+            Err(std::sync::mpsc::RecvError) => Ok((Self { closing, ended, thread: Some(thread) }, address)),
+        }
+    }
+
+    /// Takes no more connections, and lets running requests come to their end.
+    pub fn close(&self) {
+        self.closing.send_replace(true);
+    }
+
+    /// Waits until the thread has ended.
+    pub async fn ended(&mut self) {
+        // Nothing is ever sent.
+        let _ = self.ended.recv().await;
+        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("HTTP stopped because of a bug; the broker goes on without it");
+        }
+    }
+}
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// The address under which this host reaches a port that listens on `address`.
+fn reachable(address: SocketAddr) -> SocketAddr {
+    let host = match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        host => host,
+    };
+    SocketAddr::new(host, address.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_on_all_addresses_is_reached_over_loopback() {
+        let reached = |address: &str| reachable(address.parse().unwrap()).to_string();
+        assert_eq!(reached("0.0.0.0:7092"), "127.0.0.1:7092");
+        assert_eq!(reached("[::]:7092"), "[::1]:7092");
+        assert_eq!(reached("10.0.0.1:7092"), "10.0.0.1:7092");
+    }
+
+    #[test]
+    fn a_port_that_another_listener_has_is_an_error_within_the_runtime_of_a_node() {
+        let first = Port::bind(SocketAddr::from(([127, 0, 0, 1], 0)), false).unwrap();
+        let second = Port::bind(first.address(), false).unwrap();
+        let _listener = first.listen().unwrap();
+        let options = GatewayOptions {
+            native: second.address(),
+            data_dir: PathBuf::new(),
+            names: Vec::new(),
+            rate: None,
+            connections_max: 1,
+            ports: ClientPorts::default(),
+            tls: None,
+            user_rules: None,
+            voucher: Voucher::new([0; 32]),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let error = runtime.block_on(async { Gateway::start(second, options).unwrap_err() });
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+    }
+}

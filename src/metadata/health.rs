@@ -1,0 +1,130 @@
+//! Health problems of a node: their messages, and the counters in which shards report them.
+//!
+//! Only the leader of a partition knows which replicas lag, and `cluster health` receives only counters from shards. So each lagging node has
+//! a counter of its own, whose name holds the node id and the reason.
+
+use ringmain_shard::replica::status::{NodeBehind, WhyBehind};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::messages::Counter;
+
+/// What the names of these numbers begin with; the node and the reason follow.
+const PREFIX: &str = "partitions_behind_on_node_";
+const REASONS: [(WhyBehind, &str); 4] = [
+    (WhyBehind::Gone, "gone"),
+    (WhyBehind::DiskFull, "disk_full"),
+    (WhyBehind::GivenUp, "given_up"),
+    (WhyBehind::Copying, "copying"),
+];
+
+/// The number that tells of a node.
+pub fn counter_of(behind: NodeBehind) -> Counter {
+    let reason = REASONS.iter().find(|(why, _)| *why == behind.why).map_or("copying", |&(_, name)| name);
+    Counter { name: format!("{PREFIX}{}_{reason}", behind.node), value: behind.partitions }
+}
+
+/// The node that a number tells of; none of all other numbers.
+pub fn of_counter(counter: &Counter) -> Option<NodeBehind> {
+    let (node, reason) = counter.name.strip_prefix(PREFIX)?.split_once('_')?;
+    // A newer node may know more of them.
+    let why = REASONS.iter().find(|(_, name)| *name == reason).map_or(WhyBehind::Copying, |(why, _)| *why);
+    Some(NodeBehind { node: NodeId(node.parse().ok()?), partitions: counter.value, why })
+}
+
+/// What is wrong with these nodes; a release of before names none.
+fn words(behind: &[NodeBehind]) -> String {
+    if behind.is_empty() {
+        return "a node is gone, or has not caught up yet".to_owned();
+    }
+    let each = behind.iter().map(|NodeBehind { node, why, .. }| match why {
+        WhyBehind::Gone => format!("node {node} is gone"),
+        WhyBehind::DiskFull => format!("the disk of node {node} is full"),
+        WhyBehind::GivenUp => format!("node {node} was started on a data directory that is out of date"),
+        WhyBehind::Copying => format!("node {node} has not caught up yet"),
+    });
+    each.collect::<Vec<_>>().join(", ")
+}
+
+/// A disk without room; `is_among_others`: the node belongs to a cluster.
+pub const fn full_disk_words(is_among_others: bool) -> &'static str {
+    if is_among_others {
+        "the disk is full (df -h), or has no inode left for another file (df -i): until there is room, nodes with room lead \
+         the partitions of this one; records are refused where those are no majority"
+    } else {
+        "the disk is full (df -h), or has no inode left for another file (df -i): records are refused until there is room"
+    }
+}
+
+/// Partitions without a leader.
+pub fn leaderless_words(count: u64) -> String {
+    let (partitions, have, take, their) = numbered(count);
+    format!(
+        "{partitions} {have} no leader and {take} no records; more than half of {their} copies have to be there: start the nodes that \
+         are missing"
+    )
+}
+
+/// Partitions with too few copies in sync, because of these nodes.
+pub fn under_replicated_words(count: u64, behind: &[NodeBehind]) -> String {
+    let (partitions, have, _, their) = numbered(count);
+    format!(
+        "{partitions} led here {have} fewer copies in sync than there should be: {}; all of {their} nodes have to be up",
+        words(behind)
+    )
+}
+
+/// Partitions of which this node lacks records.
+pub fn catching_up_words(count: u64) -> String {
+    let (partitions, have, ..) = numbered(count);
+    format!(
+        "{partitions} {have} fewer records here than on other nodes: this node is catching up; stop no other node before it has them"
+    )
+}
+
+/// So many partitions, with the words that depend on it.
+fn numbered(count: u64) -> (String, &'static str, &'static str, &'static str) {
+    match count {
+        1 => ("1 partition".to_owned(), "has", "takes", "its"),
+        _ => (format!("{count} partitions"), "have", "take", "their"),
+    }
+}
+
+/// What `cluster health` reports of a node that hears a controller and has no lease.
+pub const NO_LEASE: &str = "the controller has not confirmed that this node's metadata is current, so the node refuses clients; if \
+                                   that lasts, check its disk, and the network in both directions";
+
+/// A shard has a counter of this name, followed by the node's id, for each node that keeps a rollout from going on.
+pub const ROLLOUT_PREFIX: &str = "rollout_waits_for_node_";
+
+/// The node that a rollout counter names; none for any other counter.
+pub fn rollout_waits_for(counter: &Counter) -> Option<NodeId> {
+    counter.name.strip_prefix(ROLLOUT_PREFIX)?.parse().ok().map(NodeId)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_tell_all_that_is_known_of_a_node() {
+        for (node, (why, _)) in (1..).zip(REASONS) {
+            let behind = NodeBehind { node: NodeId(node), partitions: 7, why };
+            assert_eq!(of_counter(&counter_of(behind)), Some(behind));
+        }
+        let other = |name: &str| of_counter(&Counter { name: name.to_owned(), value: 7 });
+        assert_eq!(other("partitions_under_replicated"), None);
+        let newer = other("partitions_behind_on_node_3_out_of_patience").unwrap();
+        assert_eq!((newer.node, newer.why), (NodeId(3), WhyBehind::Copying));
+    }
+
+    #[test]
+    fn each_node_is_named_with_what_keeps_it_back() {
+        let behind = |node, why| NodeBehind { node: NodeId(node), partitions: 1, why };
+        let told = words(&[behind(1, WhyBehind::GivenUp), behind(2, WhyBehind::DiskFull)]);
+        assert_eq!(
+            told,
+            "node 1 was started on a data directory that is out of date, the disk of node 2 is full"
+        );
+        assert_eq!(words(&[behind(3, WhyBehind::Gone)]), "node 3 is gone");
+        assert!(words(&[]).starts_with("a node is gone"));
+    }
+}

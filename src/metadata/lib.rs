@@ -1,0 +1,23 @@
+//! The cluster's metadata, and the controller that decides on changes to it. No IO, and no knowledge of shards or connections.
+//!
+//! Start with `catalog` (topics, users, ACLs and quotas), then `controller` (validates commands and turns them into changes), `layout` (members
+//! and replica assignments) and `level` (which records may be written while nodes of several releases read the log).
+
+pub mod catalog;
+pub mod config;
+pub mod controller;
+pub mod layout;
+pub mod level;
+pub mod placement;
+
+pub mod auth;
+pub mod change;
+pub mod coordinator_settings;
+pub mod group_settings;
+pub mod health;
+pub mod offsets_topic;
+pub mod permissions;
+pub mod quotas;
+pub mod users;
+pub mod walk;
+pub mod words;

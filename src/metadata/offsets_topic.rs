@@ -1,0 +1,36 @@
+//! The settings and limits of `__consumer_offsets`.
+
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_wire::native::messages::ConfigEntry;
+
+use super::controller::CreateTopic;
+
+/// The largest batch, in bytes: the topic's `max.message.bytes` must be no less.
+pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The longest text that a record holds, in bytes.
+pub const TEXT_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Its partitions, as many as Kafka's.
+const PARTITIONS: u32 = 50;
+
+/// What is written last is not compacted: as much as Kafka leaves, too.
+const SEGMENT_BYTES: u64 = 100 << 20;
+
+/// The topic that groups are kept in, as it comes into being.
+pub fn offsets_topic() -> CreateTopic {
+    let config = |key: &str, value: String| ConfigEntry { key: key.to_owned(), value };
+    CreateTopic {
+        name: OFFSETS_TOPIC.to_owned(),
+        partitions: PARTITIONS,
+        // As many as there are nodes, up to the default.
+        replication_factor: 0,
+        configs: vec![
+            config("cleanup.policy", "compact".to_owned()),
+            config("compression.type", "producer".to_owned()),
+            config("max.message.bytes", BATCH_BYTES_MAX.to_string()),
+            config("segment.bytes", SEGMENT_BYTES.to_string()),
+        ],
+        validate_only: false,
+    }
+}

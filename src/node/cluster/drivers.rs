@@ -1,0 +1,65 @@
+//! What carries out the IO of each node, for people who look at the cluster: nodes tell each other.
+
+use std::collections::BTreeMap;
+
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::native::cluster::{DriversResponse, NodeDriver};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{DRIVER_VERSION, RunsOn};
+
+use crate::host::ShardHost;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// What this node runs on, and what others have said of themselves.
+#[derive(Debug, Default)]
+pub(crate) struct Drivers {
+    here: RunsOn,
+    others: BTreeMap<NodeId, RunsOn>,
+}
+
+impl Drivers {
+    /// Whether this node does without io_uring.
+    pub(crate) fn is_without_uring(&self) -> bool {
+        !self.here.reason.is_empty()
+    }
+}
+
+impl ShardHost {
+    /// Its effects are carried out by this, as people are told.
+    pub fn set_driver(&mut self, runs_on: RunsOn) {
+        self.drivers = Drivers { here: runs_on, others: BTreeMap::new() };
+    }
+
+    /// On shard 0: what is known of all nodes.
+    pub(crate) fn describe_drivers(&self) -> DriversResponse {
+        let Drivers { here, others } = &self.drivers;
+        let all = others.iter().map(|(&node, runs_on)| (node, runs_on)).chain([(self.identity.node, here)]);
+        let mut nodes: Vec<NodeDriver> = all
+            .map(|(node, RunsOn { driver, reason })| NodeDriver {
+                node,
+                driver: driver.clone(),
+                reason: reason.clone(),
+            })
+            .collect();
+        nodes.sort_by_key(|driver| driver.node);
+        DriversResponse { nodes }
+    }
+
+    /// Tells the first shard of another node, which is asked for all of them.
+    pub(super) fn tell_driver(&mut self, peer: Peer) {
+        let are_first = [peer.shard, self.identity.shard] == [ShardId(0); 2];
+        if let Some(links) = self.links.as_mut().filter(|_| are_first)
+            && links.version(peer.node) >= DRIVER_VERSION
+        {
+            // Said again with the next connection, if this one is lost.
+            let _ = links.send(peer, encode(Kind::RunsOn, &self.drivers.here, []));
+        }
+    }
+
+    /// Another node says what it runs on.
+    pub(super) fn handle_runs_on(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        if let Ok(runs_on) = frame::decode(frame.body) {
+            self.drivers.others.insert(from.node, runs_on);
+        }
+    }
+}

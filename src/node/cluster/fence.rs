@@ -1,0 +1,65 @@
+//! A node without a [metadata lease](super::lease) is fenced: it refuses what it could get wrong, with errors after which clients retry.
+//!
+//! | state of the node | without logins | with logins |
+//! |---|---|---|
+//! | has had no lease since its start | refuses everything: the cluster may require logins | refuses everything |
+//! | has lost its lease | refuses topics and their records | refuses everything |
+//! | a majority is known to be down | serves what it has | refuses everything |
+//!
+//! "Everything" leaves out what operators need to diagnose and recover the cluster. Each protocol lists those requests.
+
+use ringmain_access::login::Demand;
+use ringmain_metadata::controller::Refusal;
+use ringmain_metadata::health::NO_LEASE;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::PartitionId;
+
+use crate::host::ShardHost;
+use crate::host::requester::Requester;
+
+impl ShardHost {
+    /// A request is about to be handled: the lease may have ended since the last turn.
+    pub(crate) fn note_request_time(&mut self, now: Mono) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.lease.handle_time(now);
+        }
+    }
+
+    /// Whether this node cannot decide who may do what.
+    pub(crate) fn is_fenced(&self) -> bool {
+        let Some(cluster) = self.cluster.as_ref().filter(|_| !self.has_lease()) else { return false };
+        self.login_desk.logins.demand != Demand::Off || !cluster.lease.was_held() && !cluster.lease.is_alone()
+    }
+
+    /// Why a client is not served now, if it is not. The gateway's own requests, for metrics and probes, need no permission.
+    pub(crate) fn refuse_while_fenced(&self, from: &Requester) -> Option<Refusal> {
+        if from.is_node_itself || !self.is_fenced() {
+            return None;
+        }
+        if self.login_desk.logins.demand == Demand::Off {
+            return self.refuse_to_judge();
+        }
+        let message = "this node does not know the current users and permissions of its cluster; try again, or ask another node; see \
+                       `cluster health`";
+        Some(Refusal { reason: Reason::NotLeader, message: message.to_owned() })
+    }
+
+    /// Whether a client is refused all records, because their topic may be deleted or the client may have lost its rights.
+    pub(crate) fn withholds_records(&self, from: &Requester) -> bool {
+        let Some(cluster) = self.cluster.as_ref().filter(|_| !self.has_lease()) else { return false };
+        !from.is_node_itself && (self.is_fenced() || !cluster.lease.is_alone())
+    }
+
+    /// Whether another node is the controller, as far as this one hears.
+    pub(crate) fn follows_controller(&self) -> bool {
+        let controller = self.cluster.as_ref().and_then(|cluster| cluster.leaders.of(PartitionId::METADATA));
+        controller.is_some_and(|node| node != self.identity.node)
+    }
+
+    /// What `cluster health` reports about the lease. A missing controller is reported elsewhere.
+    pub(super) fn lease_problem(&self) -> Option<String> {
+        let has_controller = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA).is_some();
+        (has_controller && !self.has_lease()).then(|| NO_LEASE.to_owned())
+    }
+}

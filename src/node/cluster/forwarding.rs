@@ -1,0 +1,594 @@
+//! Requests that another node leads: sent on to it, so that a client may ask any node.
+//!
+//! What was sent on waits as if the log had to take it, among the [requests to other nodes](super::remote). When the way to that node is
+//! lost, nobody knows what became of it, and the client is told to ask again.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use ringmain_access::permissions::AlterAcls;
+use ringmain_access::quotas::AlterQuota;
+use ringmain_access::users::AlterUser;
+use ringmain_metadata::catalog::Change;
+use ringmain_metadata::controller::{
+    AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Origin, Refusal,
+    outcome_unknown,
+};
+use ringmain_metadata::layout::deciding;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::{quotas, users};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, Ticket};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{
+    Decide, DecideAcls, DecideLayout, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, LAYOUT_VERSION,
+    Outcome, ProduceOn, ProducedOn, Question, Sought,
+};
+
+use super::distant::behind_is_not_leading;
+use super::metadata::Decided as DecidedThere;
+use super::reasons;
+use super::remote::RemoteRequest;
+use crate::data::list_offsets::Listed;
+use crate::data::{Acks, OffsetFound, OffsetWanted, PartError, Position};
+use crate::host::ShardHost;
+use crate::host::lifecycle::Life;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::requests::{Asker, Waiting};
+use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
+
+/// How long another node may take to answer: longer than a partition needs for another leader. One that hears nothing is given up
+/// sooner, see `echoes`.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+/// How long there may be no controller before commands are refused: longer than an election takes. Other nodes may hear one.
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(2);
+/// So much less while this node stops, which is to take 10 s at most.
+const SOONER_AT_THE_END: Duration = Duration::from_secs(6);
+/// Batches that one shard has with other nodes at a time.
+const PRODUCES_MAX: usize = 16_384;
+
+/// Commands for a controller that is not known yet.
+#[derive(Debug, Default)]
+pub(crate) struct Forwarded {
+    waiting: VecDeque<(Mono, Origin, Command)>,
+    /// Since when no controller is heard.
+    leaderless_since: Option<Mono>,
+}
+
+impl Forwarded {
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.waiting.front().map(|&(due, ..)| due)
+    }
+
+    /// Whether a controller is heard.
+    pub(super) fn note_controller(&mut self, now: Mono, is_heard: bool) {
+        self.leaderless_since = if is_heard { None } else { self.leaderless_since.or(Some(now)) };
+    }
+}
+
+impl ShardHost {
+    /// The shard of another node that leads a partition of this shard; an error where nobody is known to.
+    pub(crate) fn led_elsewhere(&self, id: PartitionId) -> Result<Option<Peer>, Reason> {
+        if self.awaits_founder() {
+            return Err(Reason::NotLeader);
+        }
+        match self.leader(id).0 {
+            Some(node) if node == self.identity.node => Ok(None),
+            Some(node) => self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader),
+            None => Err(Reason::NotLeader),
+        }
+    }
+
+    /// Sends a batch on; `ticket` completes as if this shard's log had taken it. Gives how many bytes of earlier ones `peer` has yet
+    /// to answer.
+    pub(crate) fn send_on(
+        &mut self,
+        peer: Peer,
+        partition: PartitionId,
+        acks: Acks,
+        batch: &[u8],
+        ticket: Ticket,
+    ) -> Result<u64, Reason> {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
+            return Err(Reason::NotLeader);
+        };
+        if cluster.remote.produces() >= PRODUCES_MAX {
+            return Err(Reason::OverBudget);
+        }
+        let request = cluster.remote.next_number();
+        let body = ProduceOn { request, partition, leader_only: acks != Acks::All };
+        let sent = links.send(peer, encode(Kind::Produce, &body, [Bytes::copy_from_slice(batch)]));
+        sent.map_err(|unsent| match unsent {
+            Unsent::Down => Reason::NotLeader,
+            Unsent::Full => Reason::OverBudget,
+        })?;
+        let due = cluster.now + ANSWERED_WITHIN;
+        let unanswered = cluster.remote.unanswered_bytes(peer);
+        cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
+        Ok(unanswered)
+    }
+
+    /// A batch from another node, whose client sent it there.
+    pub(super) fn handle_produce_on(
+        &mut self,
+        now: Now,
+        from: Peer,
+        frame: &PeerFrame<'_>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Ok(ProduceOn { request, partition, leader_only }) = frame::decode(frame.body) else { return };
+        let acks = if leader_only { Acks::Leader } else { Acks::All };
+        self.handle_sent_by_peer(now, (from, request), partition, acks, frame.payload, effects);
+    }
+
+    /// Answers it.
+    pub(crate) fn answer_peer(
+        &mut self,
+        to: Peer,
+        request: u64,
+        append_time: Option<TimestampMs>,
+        result: Result<Appended, PartError>,
+    ) {
+        let append_time = append_time.unwrap_or(TimestampMs(-1));
+        let body = match result {
+            Ok(Appended { base_offset, log_start, duplicate }) => ProducedOn {
+                request,
+                base_offset,
+                log_start,
+                duplicate,
+                append_time,
+                ..ProducedOn::default()
+            },
+            Err(PartError { reason, message, .. }) => ProducedOn {
+                request,
+                error: reasons::number_of(reason),
+                message,
+                lacks_copies: reasons::lacks_copies(reason),
+                ..ProducedOn::default()
+            },
+        };
+        if let Some(links) = &mut self.links {
+            // Where the way back is lost, the other node has given the request up.
+            let _ = links.send(to, encode(Kind::Produced, &body, []));
+        }
+    }
+
+    /// Another node has answered.
+    pub(super) fn handle_produced_on(
+        &mut self,
+        now: Mono,
+        frame: &PeerFrame<'_>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Ok(answer) = frame::decode::<ProducedOn>(frame.body) else { return };
+        let is_produce = |request: &RemoteRequest| matches!(request, RemoteRequest::Produce(..));
+        let found =
+            self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(answer.request, is_produce));
+        let Some(RemoteRequest::Produce(ticket, _)) = found else { return };
+        let ProducedOn {
+            error, message, lacks_copies, base_offset, log_start, duplicate, append_time, ..
+        } = answer;
+        self.note_append_time(ticket, append_time);
+        let result = match reasons::reason_of(error) {
+            None => Ok(Appended { base_offset, log_start, duplicate }),
+            Some(reason) if lacks_copies => {
+                Err(PartError { message, ..reasons::of_too_few_copies(reason).into() })
+            }
+            Some(reason) => Err(PartError { message, ..behind_is_not_leading(reason).into() }),
+        };
+        self.complete(now, ticket, result, effects);
+    }
+
+    /// Looks for an offset on another node, for a part of a search.
+    pub(crate) fn find_elsewhere(
+        &mut self,
+        peer: Peer,
+        wanted: OffsetWanted,
+        share: RequestNumber,
+        place: usize,
+    ) -> Result<(), Reason> {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
+            return Err(Reason::NotLeader);
+        };
+        let request = cluster.remote.next_number();
+        let OffsetWanted { partition, leader_epoch, position, .. } = wanted;
+        let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
+        let sent = links.send(peer, encode(Kind::Find, &body, []));
+        sent.map_err(|_| Reason::NotLeader)?;
+        let due = cluster.now + ANSWERED_WITHIN;
+        cluster.remote.insert(request, peer, due, RemoteRequest::Find(share, place));
+        Ok(())
+    }
+
+    /// Another node looks for an offset here.
+    pub(super) fn handle_find_on(&mut self, from: Peer, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+        let Ok(FindOn { request, partition, leader_epoch, sought }) = frame::decode(frame.body) else {
+            return;
+        };
+        // For a native client: Kafka's come here themselves.
+        let wanted = OffsetWanted {
+            partition,
+            leader_epoch,
+            position: position_of(sought),
+            isolation: Isolation::Committed,
+        };
+        self.list_offsets_here(Asker::Peer(from, request), vec![(0, wanted)], effects);
+    }
+
+    /// Tells it what was found.
+    pub(crate) fn answer_find(&mut self, to: Peer, request: u64, listed: Listed) {
+        let body = match listed {
+            Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
+                FoundOn { request, error: 0, offset, timestamp, leader_epoch }
+            }
+            Err(reason) => FoundOn { request, error: reasons::number_of(reason), ..FoundOn::default() },
+        };
+        if let Some(links) = &mut self.links {
+            // Where the way back is lost, the other node has given the request up.
+            let _ = links.send(to, encode(Kind::Found, &body, []));
+        }
+    }
+
+    /// Another node has looked.
+    pub(super) fn handle_found_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+        let Ok(FoundOn { request, error, offset, timestamp, leader_epoch }) = frame::decode(frame.body)
+        else {
+            return;
+        };
+        let is_find = |request: &RemoteRequest| matches!(request, RemoteRequest::Find(..));
+        let found = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_find));
+        let Some(RemoteRequest::Find(share, place)) = found else { return };
+        let listed = match reasons::reason_of(error) {
+            None => Ok(OffsetFound { offset, timestamp, leader_epoch }),
+            Some(reason) => Err(behind_is_not_leading(reason)),
+        };
+        self.handle_listed(share, place, listed, effects);
+    }
+
+    /// On shard 0: another node's controller decides, or one that is not elected yet. Gives the command back if it is this one.
+    pub(crate) fn decide_elsewhere(&mut self, origin: Origin, command: Command) -> Option<Command> {
+        if self.is_controller() {
+            return Some(command);
+        }
+        let Some(cluster) = &mut self.cluster else { return Some(command) };
+        let since = cluster.forwarded.leaderless_since.unwrap_or(cluster.now);
+        cluster.forwarded.waiting.push_back((since + CONTROLLER_WITHIN, origin, command));
+        None
+    }
+
+    /// Sends commands on to the controller that is known, and gives up those that waited for too long.
+    pub(super) fn poll_forwarded(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        // Another shard may still wait for a decision when this one has nothing left to do.
+        let latest = match &self.life {
+            Life::Draining(None) => Mono(u64::MAX),
+            life if life.is_serving() => now,
+            _ => now + SOONER_AT_THE_END,
+        };
+        if self.cluster.as_ref().is_none_or(|cluster| cluster.has_nothing_due(now, latest)) {
+            return;
+        }
+        let is_controller = self.is_controller();
+        let Some(cluster) = &mut self.cluster else { return };
+        let waiting = core::mem::take(&mut cluster.forwarded.waiting);
+        let decided: Vec<_> = cluster.decided.extract_if(.., |decided| decided.due <= latest).collect();
+        for decided in decided {
+            self.tell_decision(decided.origin, Err(undecided(false)), effects);
+        }
+        self.give_up_late(now, latest, effects);
+        self.forget_unread(now);
+        let controller = self.controller_elsewhere();
+        for (due, origin, command) in waiting {
+            if is_controller {
+                self.handle_command(origin, command);
+            } else if let Some(peer) = controller {
+                self.ask_elsewhere(peer, origin, command, effects);
+            } else if due <= latest {
+                self.tell_decision(origin, Err(no_controller()), effects);
+            } else if let Some(cluster) = &mut self.cluster {
+                cluster.forwarded.waiting.push_back((due, origin, command));
+            }
+        }
+    }
+
+    /// Whether this node decides for the cluster. Not before it knows which nodes that has.
+    pub(super) fn is_controller(&self) -> bool {
+        let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
+        leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
+    }
+
+    /// The controller, if it is another node that can be asked: one that cannot is followed by another soon.
+    fn controller_elsewhere(&self) -> Option<Peer> {
+        let leader = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA)?;
+        let peer = Peer { node: leader, shard: ShardId(0) };
+        let is_there = self.links.as_ref().is_some_and(|links| links.room(peer) > 0);
+        (leader != self.identity.node && is_there).then_some(peer)
+    }
+
+    fn ask_elsewhere(&mut self, to: Peer, origin: Origin, command: Command, effects: &mut Effects<Mail>) {
+        if matches!(command, Command::AlterUser(_) | Command::AlterAcls(_))
+            && self.metadata_level() < Level::USERS
+        {
+            // It may not understand the question.
+            return self.tell_decision(origin, Err(users::too_early()), effects);
+        }
+        if matches!(command, Command::AlterQuota(_)) && self.metadata_level() < Level::QUOTAS {
+            return self.tell_decision(origin, Err(quotas::too_early()), effects);
+        }
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
+            return self.tell_decision(origin, Err(deciding::too_early(to.node)), effects);
+        }
+        let request = cluster.remote.next_number();
+        let due = cluster.now + ANSWERED_WITHIN;
+        let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
+        if links.send(to, frame_of(request, command)).is_ok() {
+            cluster.remote.insert(request, to, due, sent);
+        } else {
+            self.tell_decision(origin, Err(no_controller()), effects);
+        }
+    }
+
+    /// Another node asks this one's controller.
+    pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(Decide { request, question }) = frame::decode(frame.body) else { return };
+        self.decide_for(from, request, command_of(question));
+    }
+
+    /// The same about a user.
+    pub(super) fn handle_decide_user(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(DecideUser { request, user, chance }) = frame::decode(frame.body) else { return };
+        let command = AlterUser::parse(user).map(|alter| Command::AlterUser(AlterUser { chance, ..alter }));
+        self.decide_if_parsed(from, request, command);
+    }
+
+    /// The same about permissions.
+    pub(super) fn handle_decide_acls(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(DecideAcls { request, acls }) = frame::decode(frame.body) else { return };
+        self.decide_if_parsed(from, request, AlterAcls::parse(acls).map(Command::AlterAcls));
+    }
+
+    /// The same about quotas.
+    pub(super) fn handle_decide_quota(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(DecideQuota { request, quota }) = frame::decode(frame.body) else { return };
+        self.decide_if_parsed(from, request, AlterQuota::parse(&quota).map(Command::AlterQuota));
+    }
+
+    /// The same about the layout.
+    pub(super) fn handle_decide_layout(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(DecideLayout { request }) = frame::decode(frame.body) else { return };
+        let command = match Change::decode(frame.payload) {
+            Ok(Change::Layout(wish)) => Ok(Command::Layout(wish)),
+            _ => Err("the controller does not understand that; run the same release on all nodes".to_owned()),
+        };
+        self.decide_if_parsed(from, request, command);
+    }
+
+    fn decide_if_parsed(&mut self, from: Peer, request: u64, command: Result<Command, String>) {
+        match command {
+            Ok(command) => self.decide_for(from, request, command),
+            Err(message) => {
+                let refusal = Refusal { reason: Reason::InvalidRequest, message };
+                self.answer_decision_of_peer(from, request, Err(refusal));
+            }
+        }
+    }
+
+    fn decide_for(&mut self, from: Peer, request: u64, command: Command) {
+        if self.is_controller() {
+            let number = self.requests.insert(Waiting::PeerDecision { peer: from, request });
+            self.handle_command(Origin { shard: self.identity.shard, request: number }, command);
+        } else {
+            self.answer_decision_of_peer(from, request, Err(no_controller()));
+        }
+    }
+
+    /// Tells another node what was decided.
+    pub(crate) fn answer_decision_of_peer(&mut self, to: Peer, request: u64, decision: Decision) {
+        let metadata = self.cluster.as_ref().map_or(Offset::ZERO, |cluster| cluster.applied);
+        let body = DecidedOn { request, metadata, outcome: outcome_of(decision) };
+        if let Some(links) = &mut self.links {
+            // Where the way back is lost, the other node has given the request up.
+            let _ = links.send(to, encode(Kind::Decided, &body, []));
+        }
+    }
+
+    /// Another node's controller has decided.
+    pub(super) fn handle_decided_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+        let Ok(DecidedOn { request, metadata, outcome }) = frame::decode(frame.body) else { return };
+        let Some(cluster) = &mut self.cluster else { return };
+        let is_decide = |request: &RemoteRequest| matches!(request, RemoteRequest::Decide { .. });
+        if let Some(RemoteRequest::Decide { origin, .. }) = cluster.remote.answer(request, is_decide) {
+            let due = cluster.now + ANSWERED_WITHIN;
+            cluster.decided.push(DecidedThere { origin, decision: decision_of(outcome), metadata, due });
+        }
+        self.tell_decided(effects);
+    }
+}
+
+/// What is said when no controller has answered. Who may ask twice is told to do so.
+pub(super) fn undecided(is_repeatable: bool) -> Refusal {
+    if is_repeatable { no_controller() } else { outcome_unknown() }
+}
+
+/// For whoever may ask again, because nothing was changed, or the same change twice is one.
+fn no_controller() -> Refusal {
+    let message =
+        "this node does not reach the controller of its cluster; see `cluster health`, and try again";
+    Refusal { reason: Reason::NotLeader, message: message.to_owned() }
+}
+
+/// What to find where, for another node; nowhere there is nothing to be asked.
+fn sought_of(position: Position) -> Sought {
+    match position {
+        Position::End | Position::Nowhere => Sought::End,
+        Position::KnownEnd => Sought::KnownEnd,
+        Position::Start => Sought::Start,
+        Position::Time(time) => Sought::Time(time),
+        Position::LatestTime => Sought::LatestTime,
+        Position::EpochEnd(epoch) => Sought::EpochEnd(epoch),
+    }
+}
+
+fn position_of(sought: Sought) -> Position {
+    match sought {
+        Sought::End => Position::End,
+        Sought::KnownEnd => Position::KnownEnd,
+        Sought::Start => Position::Start,
+        Sought::Time(time) => Position::Time(time),
+        Sought::LatestTime => Position::LatestTime,
+        Sought::EpochEnd(epoch) => Position::EpochEnd(epoch),
+    }
+}
+
+/// A question for the controller of another node.
+fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
+    let question = match command {
+        Command::AlterUser(alter) => {
+            let chance = alter.chance.clone();
+            return encode(Kind::DecideUser, &DecideUser { request, user: alter.request(), chance }, []);
+        }
+        Command::AlterAcls(alter) => {
+            return encode(Kind::DecideAcls, &DecideAcls { request, acls: alter.request() }, []);
+        }
+        Command::Layout(wish) => {
+            return encode(
+                Kind::DecideLayout,
+                &DecideLayout { request },
+                [Change::Layout(wish).encode().into()],
+            );
+        }
+        Command::AlterQuota(alter) => {
+            return encode(Kind::DecideQuota, &DecideQuota { request, quota: alter.request() }, []);
+        }
+        Command::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only }) => {
+            Question::Create { name, partitions, replication_factor, configs, validate_only }
+        }
+        Command::Alter(AlterTopic { name, set, unset, lists, replaces_all }) => {
+            Question::Alter { name, set, unset, lists, replaces_all }
+        }
+        Command::AddPartitions(AddPartitions { name, partitions }) => {
+            Question::AddPartitions { name, partitions }
+        }
+        Command::Delete(DeleteTopic { name, id: None }) => Question::Delete { name },
+        Command::Delete(DeleteTopic { name, id: Some(id) }) => Question::DeleteById { name, id },
+        Command::ProducerIds { count } => Question::ProducerIds { count },
+    };
+    encode(Kind::Decide, &Decide { request, question }, [])
+}
+
+fn command_of(question: Question) -> Command {
+    match question {
+        Question::Create { name, partitions, replication_factor, configs, validate_only } => {
+            Command::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only })
+        }
+        Question::Alter { name, set, unset, lists, replaces_all } => {
+            Command::Alter(AlterTopic { name, set, unset, lists, replaces_all })
+        }
+        Question::AddPartitions { name, partitions } => {
+            Command::AddPartitions(AddPartitions { name, partitions })
+        }
+        Question::Delete { name } => Command::Delete(DeleteTopic { name, id: None }),
+        Question::DeleteById { name, id } => Command::Delete(DeleteTopic { name, id: Some(id) }),
+        Question::ProducerIds { count } => Command::ProducerIds { count },
+    }
+}
+
+fn outcome_of(decision: Decision) -> Outcome {
+    match decision {
+        Ok(Decided::Topic(id)) => Outcome::Topic(id),
+        Ok(Decided::Deleted(id)) => Outcome::Deleted(id),
+        Ok(Decided::ProducerIds(ids)) => Outcome::ProducerIds(ids.start, ids.end),
+        Ok(Decided::Valid) => Outcome::Valid,
+        Err(Refusal { reason, message }) => Outcome::Refused { code: reasons::number_of(reason), message },
+    }
+}
+
+fn decision_of(outcome: Outcome) -> Decision {
+    Ok(match outcome {
+        Outcome::Topic(id) => Decided::Topic(id),
+        Outcome::Deleted(id) => Decided::Deleted(id),
+        Outcome::ProducerIds(start, end) => Decided::ProducerIds(start..end),
+        Outcome::Valid => Decided::Valid,
+        Outcome::Refused { code, message } => {
+            let reason = reasons::reason_of(code).unwrap_or(Reason::Internal);
+            return Err(Refusal { reason, message });
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_wire::ids::NodeId;
+    use ringmain_wire::native::errors::ErrorCode;
+    use ringmain_wire::native::frame::{Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+    use ringmain_wire::native::messages::{AlterTopicRequest, CreateTopicRequest, HelloRequest};
+
+    use super::*;
+    use crate::cluster::Cluster;
+    use crate::cluster::testing::grant_lease;
+    use crate::host::testing::TestNode;
+    use crate::peer::Introduction;
+
+    /// A node that hears no other, and has for so long when a client asks it for that.
+    fn ask<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let mut node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+            ShardHost { cluster: Some(cluster), ..host }
+        });
+        grant_lease(node.shard_mut(0));
+        let connection = node.connect(0, Listener::Native);
+        let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+        let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };
+        node.send(connection, &frame::encode(Api::Hello.number(), false, 0, 1, &hello, 0));
+        node.take_sent(connection);
+        node.now.mono = node.now.mono + after;
+        node.send(connection, &frame::encode(api.number(), false, 0, 2, request, 0));
+        (node, connection)
+    }
+
+    fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap()?;
+        ErrorCode::from_number(answer.header.error)
+    }
+
+    #[test]
+    fn a_node_that_has_heard_no_controller_for_long_does_not_let_clients_wait_for_one() {
+        let create = CreateTopicRequest::new("orders", 1);
+        let (mut node, connection) = ask(CONTROLLER_WITHIN / 2, Api::CreateTopic, &create);
+        assert_eq!(answer(&mut node, connection), None, "an election may be under way");
+        let (mut node, connection) = ask(CONTROLLER_WITHIN, Api::CreateTopic, &create);
+        assert_eq!(answer(&mut node, connection), Some(ErrorCode::NotLeader));
+    }
+
+    /// What a client is told whose request the controller has got, which is lost then.
+    fn told<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
+        let (mut node, connection) = ask(Duration::ZERO, api, request);
+        let to = Peer { node: NodeId(2), shard: ShardId(0) };
+        let (now, host) = (node.now.mono, node.shard_mut(0));
+        let cluster = host.cluster.as_mut().unwrap();
+        let (due, origin, command) =
+            cluster.forwarded.waiting.pop_front().expect("it waits for a controller");
+        let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
+        cluster.remote.insert(1, to, due, sent);
+        host.give_up_peer(now, to, &mut Vec::new());
+        // Another turn.
+        node.connect(0, Listener::Native);
+        answer(&mut node, connection)
+    }
+
+    #[test]
+    fn a_lost_controller_may_have_created_a_topic_and_clients_do_not_ask_again_by_themselves() {
+        let create = CreateTopicRequest::new("orders", 1);
+        assert_eq!(told(Api::CreateTopic, &create), Some(ErrorCode::TimedOut));
+        let alter = AlterTopicRequest { name: "orders".to_owned(), ..AlterTopicRequest::default() };
+        assert_eq!(told(Api::AlterTopic, &alter), Some(ErrorCode::NotLeader), "twice is as good as once");
+    }
+}

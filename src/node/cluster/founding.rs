@@ -1,0 +1,377 @@
+//! How nodes that were given the same peers become a cluster, once.
+//!
+//! Every node says where it stands. When all have said that they never had a peer, one of them founds the cluster: the one that has
+//! topics, else the one with the lowest id. It makes its metadata log the first copy of the cluster's; the others learn from it, and
+//! vote when they have caught up. A node whose disk was replaced hears that its peers are in a cluster, and joins that one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_metadata::catalog::Change;
+use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::Standing;
+use ringmain_wire::plural::agreeing;
+use tracing::{info, warn};
+
+use crate::host::ShardHost;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// What a node knows of the others before it is in a cluster with them.
+#[derive(Debug)]
+pub(super) struct Founding {
+    pub(super) me: ReplicaId,
+    nodes: BTreeSet<NodeId>,
+    pub(super) heard: BTreeMap<NodeId, Standing>,
+    /// The last thing that was logged.
+    reported: Option<String>,
+    /// A cluster has let this node join: it founds none.
+    is_admitted: bool,
+    /// This start has founded one.
+    has_founded: bool,
+}
+
+/// What follows from what all have said.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    /// Wait: for answers, or for the founder.
+    Wait,
+    /// This node founds the cluster, with these others.
+    Found(Vec<ReplicaId>),
+    /// Nothing can be founded before people put this right.
+    Never(String),
+}
+
+impl Founding {
+    pub(super) fn new(me: ReplicaId, peers: impl Iterator<Item = NodeId>) -> Self {
+        Self {
+            me,
+            nodes: peers.chain([me.node]).collect(),
+            heard: BTreeMap::new(),
+            reported: None,
+            is_admitted: false,
+            has_founded: false,
+        }
+    }
+
+    /// The same of a node that has joined a cluster, if so.
+    pub(super) fn admitted(self, is_admitted: bool) -> Self {
+        Self { is_admitted, ..self }
+    }
+
+    /// A node has left the cluster.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.heard.remove(&node);
+    }
+
+    /// The copy of another node, as it last said.
+    pub(super) fn copy(&self, node: NodeId) -> Option<ReplicaId> {
+        if node == self.me.node {
+            return Some(self.me);
+        }
+        self.heard.get(&node).map(|standing| ReplicaId { node, copy: standing.copy })
+    }
+
+    fn verdict(&self, has_data: bool) -> Verdict {
+        let others = || self.nodes.iter().filter(|node| **node != self.me.node);
+        if self.is_admitted {
+            return Verdict::Wait;
+        }
+        // A cluster that is there may have other nodes by now.
+        let differs =
+            |standing: &Standing| standing.cluster.is_none() && !standing.nodes.iter().eq(&self.nodes);
+        if let Some((node, standing)) = self.heard.iter().find(|(_, standing)| differs(standing)) {
+            let (theirs, ours) = (list(&standing.nodes), list(&self.nodes));
+            return Verdict::Never(format!(
+                "node {node} was started with the nodes {theirs} in --peers, this one with {ours}; give all nodes the same \
+                 --peers"
+            ));
+        }
+        let in_cluster = self.heard.iter().find(|(_, standing)| standing.cluster.is_some());
+        if let Some((node, _)) = in_cluster.filter(|_| has_data) {
+            return Verdict::Never(format!(
+                "node {node} is in one already, which cannot take over what this node has from running alone; start this one with an \
+                 empty data directory"
+            ));
+        }
+        let heard: Option<Vec<&Standing>> = others().map(|node| self.heard.get(node)).collect();
+        let Some(heard) = heard else { return Verdict::Wait };
+        if heard.iter().any(|standing| standing.cluster.is_some()) {
+            return Verdict::Wait;
+        }
+        let with_data: Vec<NodeId> = self
+            .nodes
+            .iter()
+            .copied()
+            .filter(|node| self.heard.get(node).map_or(has_data, |standing| standing.has_data))
+            .collect();
+        if with_data.len() > 1 {
+            let nodes = list(&with_data);
+            return Verdict::Never(format!(
+                "the nodes {nodes} have data from running alone, and a cluster can take over that of one node only; start the \
+                 others with empty data directories"
+            ));
+        }
+        let founder = with_data.first().or(self.nodes.first()).copied();
+        if founder != Some(self.me.node) {
+            return Verdict::Wait;
+        }
+        Verdict::Found(self.nodes.iter().filter_map(|&node| self.copy(node)).collect())
+    }
+
+    /// The members as they are to be, if `known` are others: at first all nodes, then the same ones with the disks that they have.
+    fn members(&self, known: &[ReplicaId]) -> Option<Vec<ReplicaId>> {
+        let is_replaced = |member: &ReplicaId| self.copy(member.node).is_some_and(|copy| copy != *member);
+        if !known.is_empty() && !known.iter().any(is_replaced) {
+            // Every turn of the controller's shard comes by here.
+            return None;
+        }
+        let mut members: Vec<ReplicaId> = if known.is_empty() {
+            // Who has founded the cluster and starts again before that is written has to hear all of them anew.
+            self.nodes.iter().map(|&node| self.copy(node)).collect::<Option<_>>()?
+        } else {
+            // Who is not heard now stays what it was.
+            known.iter().map(|&member| self.copy(member.node).unwrap_or(member)).collect()
+        };
+        members.sort_unstable();
+        (members != known).then_some(members)
+    }
+}
+
+pub(super) fn list<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
+    nodes.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// The same with what they are.
+pub(super) fn named(nodes: &[NodeId]) -> String {
+    format!("{} {}", agreeing(nodes.len(), "node", "the nodes"), list(nodes))
+}
+
+impl ShardHost {
+    /// Whether anything was ever decided here.
+    fn has_metadata(&self) -> bool {
+        self.store.partition(PartitionId::METADATA).is_some_and(|log| log.end() > Offset::ZERO)
+    }
+
+    /// Why this node is in no cluster, if it is in none.
+    pub(super) fn founding_problem(&self) -> Option<String> {
+        if let Some(problem) = self.given_up_problem() {
+            return Some(problem);
+        }
+        let founding = self.cluster.as_ref()?.founding.as_ref().filter(|_| self.is_outside_cluster())?;
+        // What a copy holds is of the cluster, although that may have to be confirmed yet.
+        let is_copy = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
+        if let Verdict::Never(problem) = founding.verdict(self.has_metadata() && !is_copy) {
+            return Some(format!("no cluster is founded: {problem}"));
+        }
+        let unheard = founding.nodes.iter().filter(|node| founding.copy(**node).is_none());
+        let unheard = list(unheard);
+        let members = founding.heard.iter().filter(|(_, standing)| standing.cluster.is_some());
+        let members = list(members.map(|(node, _)| node));
+        Some(if founding.is_admitted && members.is_empty() {
+            "the node has been admitted to its cluster, and has yet to hear from the controller".to_owned()
+        } else if !members.is_empty() {
+            format!(
+                "the node has not joined the cluster of its peers yet: it is let in once that has a majority; if that does not happen, \
+                 `cluster health` says why, asked of a node that is in it: {members}"
+            )
+        } else if unheard.is_empty() {
+            "the node has not joined the cluster of its peers yet: one of them is about to found it"
+                .to_owned()
+        } else {
+            format!(
+                "the node has not joined the cluster of its peers yet: each of them has to connect once; still missing: \
+                 {unheard}"
+            )
+        })
+    }
+
+    /// Nodes that people have added to `--peers`, although the cluster has been founded without them.
+    pub(super) fn further_nodes(&self) -> Option<String> {
+        let founding = self.cluster.as_ref()?.founding.as_ref()?;
+        let members: BTreeSet<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
+        let former = self.catalog.layout().former();
+        let further: Vec<&NodeId> =
+            founding.nodes.difference(&members).filter(|node| !former.contains_key(node)).collect();
+        (!members.is_empty() && !further.is_empty() && !founding.is_admitted).then(|| {
+            format!(
+                "this cluster has the nodes {}, and --peers also names {}: start further nodes with --join instead; to replace one that \
+                 is lost, start the new one with the same --node-id",
+                list(&members),
+                list(further)
+            )
+        })
+    }
+
+    /// Whether this start of this node has founded its cluster.
+    pub(super) fn has_founded(&self) -> bool {
+        self.cluster
+            .as_ref()
+            .and_then(|cluster| cluster.founding.as_ref())
+            .is_some_and(|founding| founding.has_founded)
+    }
+
+    /// Says to a peer where this node stands.
+    pub(super) fn tell_standing(&mut self, peer: Peer) {
+        let has_data = self.has_metadata();
+        // What is committed of a cluster's metadata may not be known after a restart; that there is a cluster is.
+        let is_copy = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
+        let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
+        let Some(founding) = cluster.founding.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
+        let standing = Standing {
+            cluster: self.catalog.cluster().or(is_copy.then_some([0; 16])),
+            nodes: founding.nodes.iter().copied().collect(),
+            copy: cluster.me.copy,
+            has_data,
+        };
+        // Said again with the next connection, if this one is lost.
+        let _ = links.send(peer, encode(Kind::Standing, &standing, []));
+    }
+
+    /// A peer says where it stands.
+    pub(super) fn handle_standing(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(standing) = frame::decode::<Standing>(frame.body) else { return };
+        if let Some(founding) = self.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()) {
+            founding.heard.insert(from.node, standing);
+        }
+    }
+
+    /// Founds a cluster if it is up to this node, and as its controller takes note of disks that were replaced.
+    pub(super) fn poll_founding(&mut self) {
+        let is_ready = self.store.is_ready();
+        let Some(cluster) = self.cluster.as_mut().filter(|cluster| is_ready && !cluster.is_given_up) else {
+            return;
+        };
+        let (now, me) = (cluster.now, cluster.me);
+        let Some(founding) = &mut cluster.founding else { return };
+        let log = self.store.partition(PartitionId::METADATA);
+        if log.is_none_or(|log| !log.is_replicated()) {
+            let has_data = log.is_some_and(|log| log.end() > Offset::ZERO);
+            match founding.verdict(has_data) {
+                Verdict::Wait => {}
+                Verdict::Never(problem) => {
+                    if founding.reported.as_ref() != Some(&problem) {
+                        warn!("no cluster is founded: {problem}");
+                        founding.reported = Some(problem);
+                    }
+                }
+                Verdict::Found(members) => {
+                    let nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
+                    info!("founding a cluster of {}", named(&nodes));
+                    founding.has_founded = true;
+                    self.store.create_replica(PartitionId::METADATA);
+                    cluster.replicas.add(now, &self.store, PartitionId::METADATA, me, Voters(vec![me]));
+                }
+            }
+            return;
+        }
+        if !cluster.replicas.leads(PartitionId::METADATA) {
+            // What was under way may be cut off.
+            cluster.is_changing = false;
+            return;
+        }
+        if cluster.is_changing {
+            return;
+        }
+        let Some(members) = founding.members(self.catalog.members()) else { return };
+        let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);
+        self.log_unasked(&Change::Members { cluster, founder: me.node, members: members.clone() });
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.is_changing) {
+            self.tell_of_lost_only_copies(&members);
+        }
+    }
+
+    /// Another node's metadata is offered to one that is in no cluster yet: it learns it.
+    pub(super) fn join(&mut self) {
+        let has_data = self.has_metadata();
+        let log = self.store.partition(PartitionId::METADATA);
+        if has_data || log.is_none_or(|log| log.is_replicated()) {
+            return;
+        }
+        let Some(cluster) = &mut self.cluster else { return };
+        info!("joining the cluster of its peers");
+        self.store.create_replica(PartitionId::METADATA);
+        cluster.replicas.add(cluster.now, &self.store, PartitionId::METADATA, cluster.me, Voters::default());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::testing;
+    use crate::peer::{Introduction, Links, PeerAddress};
+
+    fn founding(node: u32, heard: &[(u32, bool, bool)]) -> Founding {
+        let me = ReplicaId { node: NodeId(node), copy: 7 };
+        let mut founding =
+            Founding::new(me, [1, 2, 3].into_iter().map(NodeId).filter(|peer| *peer != me.node));
+        for &(node, is_member, has_data) in heard {
+            let standing = Standing {
+                cluster: is_member.then_some([1; 16]),
+                nodes: vec![NodeId(1), NodeId(2), NodeId(3)],
+                copy: 7,
+                has_data,
+            };
+            founding.heard.insert(NodeId(node), standing);
+        }
+        founding
+    }
+
+    fn founds(node: u32, heard: &[(u32, bool, bool)], has_data: bool) -> bool {
+        matches!(founding(node, heard).verdict(has_data), Verdict::Found(members) if members.len() == 3)
+    }
+
+    #[test]
+    fn the_node_with_topics_founds_the_cluster_or_else_the_first() {
+        let fresh = |node| (node, false, false);
+        assert!(founds(1, &[fresh(2), fresh(3)], false));
+        assert!(!founds(2, &[fresh(1), fresh(3)], false));
+        assert!(founds(2, &[fresh(1), fresh(3)], true));
+        assert!(!founds(1, &[fresh(2), (3, false, true)], false));
+        assert!(!founds(1, &[fresh(2)], false), "not before all have answered");
+        assert!(!founds(1, &[fresh(2), (3, true, false)], false), "there is a cluster already");
+    }
+
+    #[test]
+    fn the_members_are_all_nodes_from_the_first_and_change_only_their_disks() {
+        let copy = |node, copy| ReplicaId { node: NodeId(node), copy };
+        let all = [1, 2, 3].map(|node| copy(node, 7));
+        let fresh = |node| (node, false, false);
+        let (started_again, whole) = (founding(1, &[fresh(2)]), founding(1, &[fresh(2), fresh(3)]));
+        assert_eq!(started_again.members(&[]), None, "node 3 is not heard yet");
+        assert_eq!(whole.members(&[]), Some(all.to_vec()));
+        assert_eq!(whole.members(&all), None);
+        let before = [1, 2, 3].map(|node| copy(node, 5));
+        assert_eq!(started_again.members(&before), Some(vec![copy(1, 7), copy(2, 7), copy(3, 5)]));
+        assert_eq!(whole.members(&all[..2]), None, "node 3 does not join");
+    }
+
+    #[test]
+    fn a_node_that_cannot_join_is_named() {
+        let peer = |node| PeerAddress { node: NodeId(node), host: "broker".to_owned(), port: 1 };
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let links = Links::new(this, vec![peer(2), peer(4)]);
+        let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(links);
+        assert_eq!(host.further_nodes(), None, "there is no cluster yet");
+        assert!(host.founding_problem().is_some(), "without a problem the node counts as ready");
+        let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
+        host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        let told = host.further_nodes().unwrap();
+        assert!(told.starts_with("this cluster has the nodes 1, 2, 3, and --peers also names 4: "), "{told}");
+    }
+
+    #[test]
+    fn what_people_have_to_put_right_is_told() {
+        let Verdict::Never(problem) = founding(1, &[(2, false, true), (3, false, true)]).verdict(false)
+        else {
+            panic!("two nodes have data")
+        };
+        assert!(problem.starts_with("the nodes 2, 3 have data from running alone"), "{problem}");
+        let mut other = founding(1, &[(2, false, false)]);
+        other.heard.get_mut(&NodeId(2)).unwrap().nodes.pop();
+        assert!(matches!(other.verdict(false), Verdict::Never(_)));
+        let late = founding(1, &[(2, true, false)]);
+        assert_eq!(late.verdict(false), Verdict::Wait, "it is let in");
+        assert!(matches!(late.verdict(true), Verdict::Never(_)));
+    }
+}

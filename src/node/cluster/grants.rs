@@ -1,0 +1,220 @@
+//! Grants [metadata leases](super::lease), and holds back the acknowledgement of a revocation while a node may have a lease without it.
+//!
+//! Lives on shard 0. The controller grants a request once a majority has confirmed that it still leads. Any other node passes on the rest
+//! of its own lease, but only to a node whose progress a controller has confirmed: so the controller always knows who may hold one.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_metadata::auth::AUTH_SETTINGS;
+use ringmain_metadata::catalog::Change;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
+
+use super::certainty::{Released, Uncertain};
+use super::lease::{LEASE, first_shard};
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// After this time every lease has ended, even on a clock that runs a tenth slower.
+const EXPIRED_AFTER: Duration = LEASE.saturating_add(Duration::from_millis(300));
+
+/// Requests for leases, and what the controller knows of their holders.
+#[derive(Debug, Default)]
+pub(super) struct Grants {
+    /// Every revocation that this node has applied lies below this offset of the metadata log.
+    pub(super) revoked: Offset,
+    /// The newest request of each node in this turn.
+    requests: BTreeMap<NodeId, LeaseRequest>,
+    /// The end of the last revocation by another controller, and when all leases from before it have ended.
+    inherited: (Offset, Mono),
+    /// Requests that wait until a majority confirms the controller.
+    unconfirmed: Uncertain<(NodeId, LeaseRequest)>,
+    /// How far each node has applied the metadata log, by its requests to this controller.
+    applied: BTreeMap<NodeId, Offset>,
+    /// A node that has applied less than this holds no lease: the controller has waited for it once, and need not again.
+    expired: Offset,
+    /// The end of the revocation that is not acknowledged yet, and when all leases from before it have ended.
+    unacknowledged: Option<(Offset, Mono)>,
+}
+
+impl Grants {
+    pub(super) fn handle_request(&mut self, from: NodeId, request: LeaseRequest) {
+        self.requests.insert(from, request);
+    }
+
+    /// This node applies a revocation that another controller has logged, and that ends at `end`.
+    pub(super) fn inherit(&mut self, end: Offset, now: Mono) {
+        (self.revoked, self.inherited) = (end, (end, now + EXPIRED_AFTER));
+    }
+
+    /// Until when a new controller must not decide. It would acknowledge the retry of an inherited revocation at once, because that
+    /// changes nothing, while one of `holders` may still have a lease without it.
+    fn pause(&self, now: Mono, mut holders: impl Iterator<Item = NodeId>) -> Option<Mono> {
+        let (end, expired_at) = self.inherited;
+        (now < expired_at && holders.any(|node| self.may_lack(node, end))).then_some(expired_at)
+    }
+
+    /// Whether a node may hold a lease although it has not applied the metadata log up to `end`.
+    fn may_lack(&self, node: NodeId, end: Offset) -> bool {
+        (self.expired..end).contains(&self.applied.get(&node).copied().unwrap_or_default())
+    }
+}
+
+/// Whether a node that lacks this change would serve a deleted topic, or a client who has lost a right.
+pub(super) fn is_revocation(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::DeleteTopic { .. }
+            | Change::SetUser { .. }
+            | Change::AlterAcls(_)
+            | Change::AlterTopic { id: AUTH_SETTINGS, .. }
+    )
+}
+
+/// The other members that may hold a lease. Older releases hold none; version 0 is that of a node that has not been heard yet.
+fn lease_holders(host: &ShardHost) -> impl Iterator<Item = NodeId> {
+    let version = |node| host.links.as_ref().map_or(0, |links| links.version(node));
+    let members = host.catalog.members().iter().map(|member| member.node);
+    members
+        .filter(move |&node| node != host.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node)))
+}
+
+impl ShardHost {
+    /// Another node requests a lease.
+    pub(super) fn handle_lease_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        if let (Some(cluster), Ok(request)) = (&mut self.cluster, frame::decode(frame.body)) {
+            cluster.grants.handle_request(from.node, request);
+        }
+    }
+
+    /// This node's controller has committed a change that ends at `end`, and applies it itself.
+    pub(crate) fn note_applied(&mut self, change: &Change, end: Offset) {
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.applied = cluster.applied.max(end);
+        if is_revocation(change) {
+            cluster.grants.revoked = cluster.grants.revoked.max(end);
+            cluster.grants.unacknowledged = Some((end, cluster.now + EXPIRED_AFTER));
+        }
+    }
+
+    /// Whether the controller's current change must not be acknowledged yet.
+    pub(crate) fn awaits_leases(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.grants.unacknowledged.is_some())
+    }
+
+    /// Responds to requests, and acknowledges a revocation when its time has come. All committed metadata has been applied.
+    pub(super) fn poll_grants(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let leads = cluster.replicas.leads(PartitionId::METADATA);
+        if !leads {
+            cluster.grants.applied.clear();
+            cluster.grants.expired = Offset::ZERO;
+        }
+        let requests = core::mem::take(&mut cluster.grants.requests);
+        if leads {
+            self.grant_as_controller(now, requests);
+        } else {
+            self.pass_lease_on(requests);
+        }
+        let grants = self.cluster.as_ref().filter(|_| leads).map(|cluster| &cluster.grants);
+        let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
+        self.controller.iter_mut().for_each(|controller| controller.set_paused(pause));
+        self.acknowledge_revocation(now, effects);
+    }
+
+    fn grant_as_controller(&mut self, now: Mono, requests: BTreeMap<NodeId, LeaseRequest>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let mut unconfirmed = core::mem::take(&mut cluster.grants.unconfirmed);
+        let mut released = unconfirmed.release(now, Some(cluster), &self.store, false);
+        for (node, request) in requests {
+            let applied = cluster.grants.applied.entry(node).or_default();
+            *applied = request.applied.max(*applied);
+            // A revocation that follows while the majority is asked waits for this node, so it need not void the request.
+            if request.applied < cluster.grants.revoked {
+                continue;
+            }
+            let held = (node, request);
+            released.extend(unconfirmed.hold(now, Some(cluster), &self.store, PartitionId::METADATA, held));
+        }
+        cluster.grants.unconfirmed = unconfirmed;
+        let (inherited, _) = cluster.grants.inherited;
+        for Released { answer: (node, request), holds } in released {
+            if holds && request.applied >= inherited {
+                self.grant(node, request, LEASE, true);
+            }
+        }
+    }
+
+    fn pass_lease_on(&mut self, requests: BTreeMap<NodeId, LeaseRequest>) {
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.is_given_up) else { return };
+        let (Some(remaining), revoked) = (cluster.lease.remaining(), cluster.grants.revoked) else { return };
+        for (node, request) in requests {
+            if request.confirmed >= Some(revoked) {
+                self.grant(node, request, remaining, false);
+            }
+        }
+    }
+
+    fn grant(&mut self, node: NodeId, request: LeaseRequest, valid: Duration, is_from_controller: bool) {
+        let valid_ms = u32::try_from(valid.min(LEASE).as_millis()).expect("a lease lasts seconds");
+        let grant = LeaseGrant { request, valid_ms, is_from_controller };
+        if node == self.identity.node {
+            self.accept_grant(grant);
+        } else if let Some(links) = &mut self.links {
+            // The node sends another request soon.
+            let _ = links.send(first_shard(node), encode(Kind::LeaseGrant, &grant, []));
+        }
+    }
+
+    fn acknowledge_revocation(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(grants) = self.cluster.as_ref().map(|cluster| &cluster.grants) else { return };
+        let Some((end, expired_at)) = grants.unacknowledged else { return };
+        if now < expired_at && lease_holders(self).any(|node| grants.may_lack(node, end)) {
+            return;
+        }
+        let Some(grants) = self.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
+        if now >= expired_at {
+            grants.expired = end;
+        }
+        grants.unacknowledged = None;
+        self.finish_change(effects);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_controller_waits_for_the_leases_from_before_an_inherited_revocation() {
+        let (mut grants, applied_at) = (Grants::default(), Mono(7));
+        let pause = |grants: &Grants, now| grants.pause(now, [NodeId(2)].into_iter());
+        assert_eq!(pause(&grants, applied_at), None);
+        grants.inherit(Offset(5), applied_at);
+        assert_eq!(pause(&grants, applied_at + LEASE), Some(applied_at + EXPIRED_AFTER));
+        assert_eq!(pause(&grants, applied_at + EXPIRED_AFTER), None);
+        grants.applied.insert(NodeId(2), Offset(5));
+        assert_eq!(pause(&grants, applied_at), None, "node 2 has applied it");
+    }
+
+    #[test]
+    fn a_node_that_has_missed_a_revocation_is_waited_for_once() {
+        let mut grants = Grants::default();
+        grants.applied.extend([(NodeId(2), Offset(5)), (NodeId(3), Offset(4))]);
+        let lacking = |grants: &Grants, end| [2, 3, 4].map(|node| grants.may_lack(NodeId(node), Offset(end)));
+        assert_eq!(
+            lacking(&grants, 5),
+            [false, true, true],
+            "node 4 may have a lease of an earlier controller"
+        );
+        grants.expired = Offset(5);
+        assert_eq!(lacking(&grants, 6), [true, false, false]);
+        grants.applied.insert(NodeId(3), Offset(5));
+        assert_eq!(lacking(&grants, 6), [true, true, false], "node 3 is back");
+    }
+}

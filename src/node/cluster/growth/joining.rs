@@ -1,0 +1,266 @@
+//! Nodes come and go. One that wants to be a member asks any other before it starts to serve; one that is alone founds a cluster for that.
+//! One that has been decommissioned serves nothing any more.
+
+use core::time::Duration;
+
+use ringmain_metadata::controller::{Command, Controller, Decision};
+use ringmain_metadata::layout::LayoutChange;
+use ringmain_metadata::layout::deciding::check_site;
+use ringmain_shard::effect::{Effect, Effects, StopReason};
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::peer::{Admission, Reason, Site};
+use tracing::{error, info, warn};
+
+use super::GrowthPost;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::host::requests::Waiting;
+use crate::peer::{Applicant, Links, copy_of, ip_of};
+
+/// What people are told.
+const DISMISSED: &str =
+    "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
+
+/// Prefix of the message with which a shard stops when a cluster claims its node. The claim follows.
+pub const DISK_LOST: &str = "claimed as ";
+
+/// A single node that has had topics for this long is in use, and a claim no longer stops it.
+const ESTABLISHED_AFTER: Duration = Duration::from_secs(3_600);
+
+/// Somebody who waits until the controller has decided.
+#[derive(Debug)]
+pub(crate) struct Admitting {
+    connection: ConnectionId,
+    disk: u64,
+}
+
+/// What becomes of an application.
+enum Verdict {
+    /// It is that member, with the same disk or another one.
+    Member(NodeId),
+    /// The controller has to decide.
+    New,
+}
+
+type Refused = (Reason, String);
+
+impl ShardHost {
+    /// Acts on a cluster that claims this node while it runs alone, and so takes records which that cluster never sees. See
+    /// `boot::Claim` for when that stops the node.
+    pub(super) fn poll_claim(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.growth.is_directory_new && self.catalog.topics().next().is_some() {
+            let since = *self.growth.in_use_since.get_or_insert(now);
+            self.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
+        }
+        let Some(claim) = self.links.as_mut().and_then(Links::poll_claim) else { return };
+        if self.growth.dormant.is_none() || core::mem::replace(&mut self.growth.is_claim_told, true) {
+            return;
+        }
+        if self.growth.is_directory_new {
+            let message = format!("{DISK_LOST}{claim}");
+            effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
+        } else {
+            let (node, address) = claim_parts(&claim);
+            error!(
+                "a cluster takes this node for its node {node}, but it runs alone, and that cluster never sees its records; if it is that \
+                 node and has lost its disk, stop it, move the data directory away and start with --join {address} --node-id {node}"
+            );
+        }
+    }
+
+    /// Reports the name of this node as its address, once other nodes reach it there.
+    pub(super) fn poll_name(&mut self) {
+        if let Some(name) = self.links.as_mut().and_then(Links::poll_confirmed_name) {
+            self.growth.site.host = name;
+            self.first_shards().into_iter().for_each(|peer| self.tell_site(peer));
+        }
+    }
+
+    /// On shard 0: answers who has asked to be a member, or asks the controller.
+    pub(super) fn poll_applicants(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        while let Some(applicant) = self.links.as_mut().and_then(|links| links.poll_applicant()) {
+            let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
+            // Nodes on other hosts would look for it on their own.
+            let is_loopback = ip_of(&self.growth.site.host).is_some_and(|host| host.is_loopback());
+            if self.growth.site.host.is_empty() || is_loopback {
+                self.growth.site.host.clone_from(&applicant.reached_at);
+            }
+            match self.judge_applicant(now.mono, &applicant) {
+                Ok(Verdict::Member(node)) => self.admit_node(connection, node, effects),
+                Ok(Verdict::New) => {
+                    let (node, site) = (applicant.application.node, applicant.application.site);
+                    let number = self.requests.insert(Waiting::Admission(Admitting { connection, disk }));
+                    let wish = LayoutChange::Admit { node, disk, site, at: now.wall };
+                    self.send_command(number, Command::Layout(wish), effects);
+                }
+                Err(refused) => self.turn_applicant_down(connection, refused, effects),
+            }
+        }
+    }
+
+    fn judge_applicant(&mut self, now: Mono, applicant: &Applicant) -> Result<Verdict, Refused> {
+        let (wanted, site) = (applicant.application.node, &applicant.application.site);
+        check_site(site).map_err(|problem| (Reason::Stranger, problem))?;
+        let in_use = |node| {
+            let words = format!("node {node} is running already; leave --node-id out, or give another one");
+            Err((Reason::SameNode, words))
+        };
+        if wanted == Some(self.identity.node) {
+            return in_use(self.identity.node);
+        }
+        if self.growth.is_dismissed {
+            return Err((
+                Reason::Stranger,
+                "the node that was asked has been decommissioned; ask another one".to_owned(),
+            ));
+        }
+        if self.cluster.is_none()
+            && self.life.is_serving()
+            && self.controller.as_ref().is_some_and(Controller::is_idle)
+        {
+            self.post_growth_to_others(|| GrowthPost::Found);
+            self.wake_cluster(now);
+        }
+        if self.catalog.cluster().is_none() || !self.life.is_serving() {
+            let words =
+                self.founding_problem().unwrap_or_else(|| "the node that was asked is busy".to_owned());
+            return Err((Reason::NotYet, words));
+        }
+        let disk = copy_of(applicant.application.disk);
+        let members = self.catalog.members();
+        if let Some(member) = members.iter().find(|member| member.copy == disk) {
+            return Ok(Verdict::Member(member.node));
+        }
+        // Its disk was replaced. That needs no controller, which there may not be before it is back.
+        let Some(node) = wanted.filter(|node| self.catalog.is_member(*node)) else {
+            return Ok(Verdict::New);
+        };
+        if self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
+            // It may have been wiped a moment ago.
+            return in_use(node).map_err(|(_, words)| (Reason::NotYet, words));
+        }
+        Ok(Verdict::Member(node))
+    }
+
+    /// The controller has decided, and that is applied here.
+    pub(crate) fn handle_admission(
+        &mut self,
+        admitting: &Admitting,
+        decision: Decision,
+        effects: &mut Effects<Mail>,
+    ) {
+        let &Admitting { connection, disk } = admitting;
+        let member = self.catalog.members().iter().find(|member| member.copy == disk);
+        match (member, decision) {
+            (Some(member), _) => self.admit_node(connection, member.node, effects),
+            (None, Ok(_)) => {
+                let words = "the node that was asked has yet to hear what was decided".to_owned();
+                self.turn_applicant_down(connection, (Reason::NotYet, words), effects);
+            }
+            (None, Err(refusal)) => {
+                let reason = if refusal.reason.may_pass() { Reason::NotYet } else { Reason::Stranger };
+                self.turn_applicant_down(connection, (reason, refusal.message), effects);
+            }
+        }
+    }
+
+    fn admit_node(&mut self, connection: ConnectionId, node: NodeId, effects: &mut Effects<Mail>) {
+        let (cluster, Site { host, port, .. }) = (self.cluster_id(), self.growth.site.clone());
+        let Some(links) = &mut self.links else { return };
+        let others =
+            links.status().filter(|status| status.node != node && self.catalog.is_member(status.node));
+        let others = others.map(|status| (status.node, status.address.host, status.address.port));
+        let members = others.chain([(self.identity.node, host, port)]).collect();
+        links.admit(connection, &Admission { node, cluster, members }, effects);
+    }
+
+    fn turn_applicant_down(
+        &mut self,
+        connection: ConnectionId,
+        (reason, words): Refused,
+        effects: &mut Effects<Mail>,
+    ) {
+        if reason != Reason::NotYet {
+            info!("a node that asks to join is refused: {words}");
+        }
+        self.links.iter_mut().for_each(|links| links.turn_down(connection, reason, words.clone(), effects));
+    }
+
+    /// This shard of a node that was alone takes its part in a cluster.
+    pub(super) fn wake_cluster(&mut self, now: Mono) {
+        if let Some(cluster) = self.growth.dormant.take() {
+            self.cluster = Some(*cluster);
+            self.begin_in_cluster(now);
+        }
+    }
+
+    /// On shard 0: finds out that this node is no member any more, by the metadata or because others say so.
+    pub(super) fn look_for_dismissal(&mut self, effects: &mut Effects<Mail>) {
+        let Some(me) = self.cluster.as_ref().map(|cluster| cluster.me) else { return };
+        let is_former = self.catalog.layout().former().get(&me.node) == Some(&me.copy);
+        if !self.growth.is_dismissed
+            && (is_former || self.links.as_ref().is_some_and(|links| links.is_dismissed()))
+        {
+            warn!("{DISMISSED}");
+            self.post_growth_to_others(|| GrowthPost::Dismissed);
+            self.end_as_dismissed(effects);
+        }
+    }
+
+    pub(super) fn end_as_dismissed(&mut self, effects: &mut Effects<Mail>) {
+        self.growth.is_dismissed = true;
+        self.give_up_copies();
+        self.links.iter_mut().for_each(|links| links.close(effects));
+    }
+
+    /// What people are told of a node that has been decommissioned.
+    pub(in crate::cluster) fn dismissed_problem(&self) -> Option<String> {
+        self.growth.is_dismissed.then(|| DISMISSED.to_owned())
+    }
+}
+
+/// The id and the address in a claim. Placeholders stand in if a crash has left the file empty.
+pub fn claim_parts(claim: &str) -> (&str, &str) {
+    claim.split_once('@').unwrap_or(("N", "ADDRESS"))
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::event::Received;
+    use ringmain_wire::ids::ShardId;
+    use ringmain_wire::peer::{Hello, VERSION};
+
+    use super::*;
+    use crate::cluster::testing::orders;
+    use crate::host::testing::config;
+    use crate::peer::{Introduction, Kind, Proof, encode};
+
+    /// Whether a node that has started alone on a new directory stops when it is claimed `after` its start.
+    fn stops(has_topic: bool, after: Duration) -> bool {
+        let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
+        let host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), Vec::new()));
+        let (mut host, mut effects) = (host.with_new_directory(true).alone_for_now(), Effects::new());
+        if has_topic {
+            host.catalog.apply(&orders());
+        }
+        host.poll_claim(Mono(0), &mut effects);
+        let (now, connection) = (Mono(0) + after, ConnectionId { slot: 0, generation: 0 });
+        let from = Introduction { cluster: Some([7; 16]), ..of(2) };
+        let hello = Hello { version_min: 1, version_max: VERSION, node: NodeId(1), shard: ShardId(0), from };
+        let hello = encode(Kind::Hello, &hello, []).concat();
+        let links = host.links.as_mut().unwrap();
+        links.handle_accepted(now, connection, (Proof::Plain, None), &mut effects);
+        links.handle_received(now, connection, Received::Lent(&hello), &mut effects);
+        host.poll_claim(now, &mut effects);
+        effects.iter().any(|effect| matches!(effect, Effect::Stop { .. }))
+    }
+
+    #[test]
+    fn a_claim_stops_a_node_unless_that_has_long_been_in_use() {
+        assert!(stops(true, ESTABLISHED_AFTER / 2));
+        assert!(stops(false, ESTABLISHED_AFTER));
+        assert!(!stops(true, ESTABLISHED_AFTER));
+    }
+}

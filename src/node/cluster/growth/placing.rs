@@ -1,0 +1,53 @@
+//! The controller's part in keeping new partitions off nodes that are down: it writes the records of
+//! [`availability`](ringmain_metadata::layout::availability).
+
+use ringmain_metadata::catalog::Change;
+use ringmain_metadata::layout::availability;
+use ringmain_metadata::level::Level;
+use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
+use ringmain_wire::peer::VERSION;
+use tracing::warn;
+
+use crate::cluster::founding::named;
+use crate::host::ShardHost;
+
+/// Called before the controller logs `change`. If that creates partitions, the log first gets the nodes that they are to avoid.
+pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
+    let replicas = match change {
+        Change::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
+        Change::AddPartitions { id, .. } => {
+            host.catalog.target(PartitionId::new(*id, PartitionIndex(0))).len()
+        }
+        _ => return,
+    };
+    // Where every node gets a replica there is no choice, and the preferred leaders stay evenly spread.
+    let has_choice = replicas < host.catalog.staying().count();
+    let unavailable: Vec<NodeId> =
+        host.catalog.staying().filter(|&node| has_choice && !host.takes_copies(node)).collect();
+    if unavailable == host.catalog.unavailable_nodes() {
+        return;
+    }
+    if host.metadata_level() >= Level::SAFEGUARDS {
+        host.log_unasked(&availability::unavailable(&unavailable));
+    } else {
+        warn!(
+            "new partitions cannot avoid {}, and may take no records while that is unavailable: finish the upgrade of {}",
+            named(&unavailable),
+            named(&host.nodes_below(Level::SAFEGUARDS))
+        );
+    }
+}
+
+/// Logs the protocol versions of members where they have changed, for a later controller that has not heard all of them.
+pub(super) fn log_protocol_versions(host: &mut ShardHost) {
+    let is_free = host.is_controller() && host.cluster.as_ref().is_some_and(|cluster| !cluster.is_changing);
+    let Some(links) = host.links.as_ref().filter(|_| is_free) else { return };
+    let version = |node| if node == host.identity.node { VERSION } else { links.version(node) };
+    let versions = host.catalog.members().iter().map(|member| (member.node, version(member.node)));
+    let changed: Vec<(NodeId, u16)> = versions
+        .filter(|&(node, version)| version != 0 && version != host.catalog.recorded_protocol(node))
+        .collect();
+    if !changed.is_empty() {
+        host.log_unasked(&availability::protocols(&changed));
+    }
+}

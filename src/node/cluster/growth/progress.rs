@@ -1,0 +1,174 @@
+//! How moves stand. Only leaders know: they tell the controller at once when it has something to do, and every node once a second, so that
+//! people may ask any.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::replica::moves::{MoveStatus, Stage};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{MoveReport, Moves};
+
+use super::GrowthPost;
+use crate::host::ShardHost;
+use crate::peer::{Kind, PeerFrame, encode};
+
+/// Reports in one frame.
+const REPORTS_MAX: usize = 4_096;
+/// What no leader has repeated for so long is not known any more.
+const VALID_FOR: Duration = Duration::from_secs(5);
+/// How fast moves get on is judged over so long a time,
+const JUDGED_OVER: Duration = Duration::from_secs(10);
+/// and over no less than that.
+const JUDGED_AFTER: Duration = Duration::from_secs(2);
+
+/// What a node has heard of moves.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    reports: BTreeMap<PartitionId, (Mono, MoveReport)>,
+    /// By so many bytes what was left has shrunk, since the start.
+    gained: i64,
+    /// The same at some times since something is left.
+    history: VecDeque<(Mono, i64)>,
+}
+
+impl Progress {
+    /// Leaders have told this.
+    pub(super) fn hear(&mut self, now: Mono, reports: Vec<MoveReport>) {
+        for mut report in reports {
+            let before = self.of(report.partition).filter(|before| before.serial == report.serial);
+            if before.is_some_and(|before| before.epoch > report.epoch) {
+                continue;
+            }
+            let left = before.and_then(|before| before.bytes_left);
+            if let Some((before, left)) = left.zip(report.bytes_left) {
+                self.gained =
+                    self.gained.saturating_add(before.cast_signed().saturating_sub(left.cast_signed()));
+            }
+            report.bytes_left = report.bytes_left.or(left);
+            self.reports.insert(report.partition, (now, report));
+        }
+    }
+
+    /// Time has passed, and moves may be over.
+    pub(super) fn look(&mut self, now: Mono, catalog: &Catalog) {
+        self.reports.retain(|&id, (heard, report)| {
+            let is_of_now = catalog.placed(id).is_some_and(|placed| {
+                placed.serial() <= report.serial && (placed.is_moving() || !report.is_done)
+            });
+            is_of_now && now.since(*heard) < VALID_FOR
+        });
+        self.note_gain(now);
+    }
+
+    fn note_gain(&mut self, now: Mono) {
+        if self.bytes_left() == 0 {
+            return self.history.clear();
+        }
+        self.history.push_back((now, self.gained));
+        while self.history.get(1).is_some_and(|&(at, _)| now.since(at) >= JUDGED_OVER) {
+            self.history.pop_front();
+        }
+    }
+
+    pub(super) fn of(&self, id: PartitionId) -> Option<&MoveReport> {
+        self.reports.get(&id).map(|(_, report)| report)
+    }
+
+    pub(super) fn reports(&self) -> impl Iterator<Item = &MoveReport> {
+        self.reports.values().map(|(_, report)| report)
+    }
+
+    /// Bytes that new copies lack, as far as that was told.
+    pub(super) fn bytes_left(&self) -> u64 {
+        self.reports().filter_map(|report| report.bytes_left).fold(0, u64::saturating_add)
+    }
+
+    /// By how many bytes a second that has shrunk lately, and whether that is judged over the whole time.
+    fn judged(&self) -> Option<(i64, bool)> {
+        let (&(from, before), &(until, gained)) = (self.history.front()?, self.history.back()?);
+        let span = Some(until.since(from)).filter(|span| *span >= JUDGED_AFTER)?;
+        let per_second = (i128::from(gained) - i128::from(before)) * 1_000 / span.as_millis().cast_signed();
+        Some((i64::try_from(per_second).unwrap_or(0), span >= JUDGED_OVER))
+    }
+
+    /// By how many bytes a second what is left has shrunk lately.
+    pub(super) fn gain(&self) -> Option<i64> {
+        self.judged().map(|(gain, _)| gain)
+    }
+
+    /// Whether new records have come faster than they were copied for a long time, although all nodes are there.
+    pub(super) fn never_ends(&self) -> bool {
+        self.judged().is_some_and(|(gain, is_long)| is_long && gain < 0)
+            && self.reports().all(|report| report.waits_for.is_empty())
+    }
+}
+
+impl ShardHost {
+    /// Tells of moves that are led here: where the controller has something to do, or of all.
+    pub(super) fn tell_moves(&mut self, of_all: bool) {
+        let Some(cluster) = &self.cluster else { return };
+        let report = |MoveStatus { partition, serial, epoch, stage, waits_for }| {
+            let counted = self.store.partition(partition).filter(|_| of_all);
+            let bytes_left = counted.map(|partition| cluster.replicas.bytes_to_move(partition));
+            let (needs_permit, is_done) = (stage == Stage::NeedsPermit, stage == Stage::Done);
+            MoveReport { partition, serial, epoch, needs_permit, is_done, bytes_left, waits_for }
+        };
+        let told =
+            cluster.replicas.moves(&self.store).filter(|status| of_all || status.stage != Stage::Working);
+        let reports: Vec<MoveReport> = told.map(report).collect();
+        if reports.is_empty() {
+            return;
+        }
+        let (now, controller) = (cluster.now, cluster.leaders.of(PartitionId::METADATA));
+        let mut peers = self.first_shards();
+        peers.retain(|peer| of_all || Some(peer.node) == controller);
+        let Some(links) = &mut self.links else { return };
+        for some in reports.chunks(REPORTS_MAX) {
+            let frame = encode(Kind::Moves, &Moves { reports: some.to_vec() }, []);
+            for &peer in &peers {
+                // Said again with the next look.
+                let _ = links.send(peer, frame.clone());
+            }
+        }
+        if self.identity.shard == ShardId(0) {
+            self.growth.progress.hear(now, reports);
+        } else {
+            self.post_growth(ShardId(0), GrowthPost::Moves(reports));
+        }
+    }
+
+    /// On shard 0: a shard of another node does.
+    pub(in crate::cluster) fn handle_moves(&mut self, now: Mono, frame: &PeerFrame<'_>) {
+        if let Ok(Moves { reports }) = frame::decode(frame.body) {
+            self.growth.progress.hear(now, reports);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A leader tells once a second what is left.
+    fn heard(left: impl Iterator<Item = u64>) -> Progress {
+        let mut progress = Progress::default();
+        for (second, left) in (1..).zip(left) {
+            let now = Mono(0) + Duration::from_secs(second);
+            progress.hear(now, vec![MoveReport { bytes_left: Some(left), ..MoveReport::default() }]);
+            progress.note_gain(now);
+        }
+        progress
+    }
+
+    #[test]
+    fn a_move_that_falls_behind_for_long_never_ends() {
+        let gaining = heard((0..20).map(|second| 9_000 - 100 * second));
+        assert_eq!((gaining.gain(), gaining.never_ends()), (Some(100), false));
+        let losing = |seconds| heard((0..seconds).map(|second| 9_000 + 30 * second));
+        assert_eq!((losing(2).gain(), losing(5).never_ends()), (None, false), "it is too early to tell");
+        assert_eq!((losing(20).gain(), losing(20).never_ends()), (Some(-30), true));
+    }
+}

@@ -1,0 +1,145 @@
+//! `cluster recover`: people are told what it costs to go on without [lost disks](crate::cluster::loss), and all nodes accept it at once.
+
+use ringmain_metadata::layout::deciding;
+use ringmain_shard::partition::Partition;
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use ringmain_wire::native::layout::{Orphan, RecoverResponse};
+use tracing::warn;
+
+use super::GrowthPost;
+use super::steward::Recovery;
+use crate::cluster::founding::named;
+use crate::cluster::loss::Acceptance;
+use crate::host::ShardHost;
+use crate::peer::{Kind, encode};
+
+impl ShardHost {
+    /// Copies of this shard without a leader; shard 0 says the rest, and speaks of partitions that have no copy on this node.
+    pub(crate) fn describe_loss(&self) -> RecoverResponse {
+        let (emptied, away) = (self.replaced_members(), self.members_away());
+        let is_first = self.identity.shard == ShardId(0);
+        let is_orphan = |&id: &PartitionId| {
+            let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
+            if self.catalog.has_copy(self.identity.node, id) {
+                self.owner(id) == self.identity.shard && is_replicated && leader.is_none()
+            } else if is_replicated {
+                // Nobody says that a leader is gone with all its followers.
+                is_first && leader.is_none_or(|node| emptied.contains(&node))
+            } else {
+                is_first
+                    && self
+                        .catalog
+                        .copies(id)
+                        .iter()
+                        .any(|only| emptied.contains(only) || away.contains(only))
+            }
+        };
+        let orphans: Vec<PartitionId> = self.catalog.partitions().filter(is_orphan).collect();
+        let orphan = |id: PartitionId| {
+            Some(Orphan {
+                topic: self.catalog.topic_of(id)?.name.clone(),
+                index: id.index,
+                nodes: self.catalog.copies(id),
+                end: self.store.partition(id).map(Partition::end),
+            })
+        };
+        RecoverResponse {
+            cluster_id: self.cluster_id(),
+            node: self.identity.node,
+            has_controller: self
+                .cluster
+                .as_ref()
+                .is_none_or(|cluster| cluster.leaders.of(PartitionId::METADATA).is_some()),
+            is_empty: self.cluster.is_some() && self.catalog.cluster().is_none(),
+            others: self
+                .catalog
+                .members()
+                .iter()
+                .map(|member| member.node)
+                .filter(|node| *node != self.identity.node)
+                .collect(),
+            endpoints: self.native_endpoints(),
+            away,
+            emptied,
+            partitions: orphans.into_iter().filter_map(orphan).collect(),
+        }
+    }
+
+    /// As the controller: the metadata is about to name these disks. Nobody is asked about a partition whose only copy was on one before.
+    pub(in crate::cluster) fn tell_of_lost_only_copies(&self, members: &[ReplicaId]) {
+        let is_replaced = |member: &&ReplicaId| {
+            self.catalog.members().iter().any(|known| known.node == member.node && known != *member)
+        };
+        for &ReplicaId { node, .. } in members.iter().filter(is_replaced) {
+            let is_lost =
+                |&id: &PartitionId| !self.catalog.is_replicated(id) && self.catalog.has_copy(node, id);
+            let lost: Vec<PartitionId> = self.catalog.partitions().filter(is_lost).collect();
+            if !lost.is_empty() {
+                warn!(
+                    "node {node} has a new disk, and the one before had the only copy of {}: these begin empty at offset 0; set \
+                     consumer groups back there with `ringmain group seek`, or they pass over new records",
+                    deciding::named(&self.catalog, &lost)
+                );
+            }
+        }
+    }
+
+    fn members_away(&self) -> Vec<NodeId> {
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let members = self.catalog.members().iter().map(|member| member.node);
+        members.filter(|&node| node != self.identity.node && !cluster.replicas.is_heard(node)).collect()
+    }
+
+    /// People accept the loss for the cluster of this name.
+    ///
+    /// # Errors
+    /// Why nothing is given up.
+    pub(crate) fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
+        if self.catalog.cluster() != Some(cluster_id) {
+            let name = uuid::Uuid::from_bytes(cluster_id);
+            return Err(format!(
+                "node {} has no data of a cluster {name}; ask a node that has",
+                self.identity.node
+            ));
+        }
+        let away = self.members_away();
+        if !away.is_empty() {
+            return Err(format!(
+                "nothing is given up while {} may come back with records: start all nodes, those whose disks are lost with empty \
+                 data directories",
+                named(&away)
+            ));
+        }
+        if self.identity.shard == ShardId(0) {
+            self.accept_loss_everywhere();
+        } else {
+            self.post_growth(ShardId(0), GrowthPost::AcceptLoss);
+        }
+        Ok(())
+    }
+
+    /// On shard 0. Of several copies that are left, the one that has most goes on, wherever it is.
+    pub(super) fn accept_loss_everywhere(&mut self) {
+        for peer in self.first_shards() {
+            // People see what is still without a leader, and ask again.
+            let _ = self.links.as_mut().map(|links| links.send(peer, encode(Kind::AcceptLoss, &(), [])));
+        }
+        self.handle_loss_accepted();
+        self.note_recovery();
+    }
+
+    /// On shard 0: people have accepted the loss, here or at another node.
+    pub(in crate::cluster) fn handle_loss_accepted(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
+            (cluster.accepts_loss, cluster.loss_due) = (Some(Acceptance::Command), None);
+        }
+    }
+
+    /// On shard 0: the metadata is to say that the cluster has gone on without lost disks.
+    pub(in crate::cluster) fn note_recovery(&mut self) {
+        if self.growth.steward.recovery == Recovery::None {
+            self.growth.steward.recovery = Recovery::Begun;
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Copies of partitions that have moved come and go on this shard.
+//!
+//! Not before the next start of this node is certain to know why: with an older layout it would take an empty copy for one that has voted,
+//! or leave out one that has. So shard 0 says up to which edition its log durably has the metadata as committed.
+
+use std::collections::BTreeSet;
+
+use ringmain_coordinators::groups::Allowance;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::replica::LeaderChange;
+use ringmain_shard::time::Mono;
+use ringmain_wal::group::Sequence;
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::ids::{PartitionId, ShardId};
+
+use super::GrowthPost;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+
+/// What it costs to see to one.
+const PARTITION_STEPS: usize = 4;
+
+/// Partitions of this shard that are not as the layout says.
+#[derive(Debug, Default)]
+pub(super) struct Relocation {
+    due: BTreeSet<PartitionId>,
+    /// They wait for the log, or until files of an earlier copy are gone.
+    later: BTreeSet<PartitionId>,
+    /// The next start knows the layout up to this edition.
+    durable: u64,
+    /// On shard 0: and up to that one when this group is durable.
+    logged: Option<(Sequence, u64)>,
+}
+
+impl Relocation {
+    pub(super) fn new(durable: u64) -> Self {
+        Self { durable, ..Self::default() }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        (!self.due.is_empty()).then_some(Mono(0))
+    }
+
+    /// The newest edition concerns these.
+    pub(super) fn wait(&mut self, partitions: Vec<PartitionId>) {
+        self.later.extend(partitions);
+    }
+
+    pub(super) fn note_durable(&mut self, edition: u64) {
+        self.durable = edition;
+        self.try_again();
+    }
+
+    pub(super) fn try_again(&mut self) {
+        self.due.append(&mut self.later);
+    }
+}
+
+impl ShardHost {
+    /// Sees to as many as a turn has time for.
+    pub(super) fn poll_relocation(&mut self, effects: &mut Effects<Mail>) {
+        if self.identity.shard == ShardId(0) {
+            self.look_for_durable_layout();
+        }
+        if self.growth.relocation.due.is_empty() {
+            return;
+        }
+        let (mut left, mut led) = (Allowance::new(self.turns.steps()), Vec::new());
+        while left.is_left()
+            && let Some(id) = self.growth.relocation.due.pop_first()
+        {
+            left.spend(PARTITION_STEPS);
+            if self.may_relocate(id) && self.has_to_go(id) {
+                self.cluster.iter_mut().for_each(|cluster| cluster.replicas.remove(id));
+                self.store.remove_copy(id, effects);
+                self.damaged.remove(&id);
+            }
+            self.take_up_moved(id);
+            if let Some(replicas) =
+                self.cluster.as_ref().map(|cluster| &cluster.replicas).filter(|all| all.leads(id))
+            {
+                let (epoch, leader) = (replicas.epoch(id).unwrap_or_default(), Some(self.identity.node));
+                led.push(LeaderChange { partition: id, epoch, leader });
+            }
+        }
+        // A copy that has left heard last that there was an election.
+        self.announce(&led);
+    }
+
+    fn look_for_durable_layout(&mut self) {
+        let relocation = &mut self.growth.relocation;
+        if let Some((_, edition)) =
+            relocation.logged.take_if(|(sequence, _)| *sequence <= self.store.durable_upto())
+        {
+            relocation.note_durable(edition);
+            self.post_growth_to_others(|| GrowthPost::Durable(edition));
+        }
+        let (relocation, edition) = (&mut self.growth.relocation, self.catalog.layout().edition());
+        let is_logged = self.cluster.as_ref().is_some_and(|cluster| cluster.logged >= cluster.applied);
+        if relocation.logged.is_none() && edition > relocation.durable && is_logged {
+            relocation.logged = Some((self.store.logged_upto(), edition));
+        }
+    }
+
+    /// Whether a partition has moved, and the next start knows all of that.
+    fn may_relocate(&self, id: PartitionId) -> bool {
+        self.catalog.placed(id).is_some_and(|placed| placed.edition() <= self.growth.relocation.durable)
+    }
+
+    /// What the copy of a partition on this node is called, if it is to have one.
+    fn copy_wanted_here(&self, id: PartitionId) -> Option<ReplicaId> {
+        let disk = self.cluster.as_ref()?.me;
+        self.catalog.has_copy(disk.node, id).then(|| self.catalog.copy_on(disk, id))
+    }
+
+    /// Whether what the store has of a partition is no copy that is wanted.
+    fn has_to_go(&self, id: PartitionId) -> bool {
+        let (Some(cluster), Some(partition)) = (&self.cluster, self.store.partition(id)) else {
+            return false;
+        };
+        let Some(wanted) = self.copy_wanted_here(id) else { return true };
+        match cluster.replicas.copy_here(id) {
+            Some(here) => here != wanted,
+            // A new disk has gone through the time when its node had the only copy.
+            None => !partition.is_replicated() && self.catalog.first_voters(id).0 != [wanted],
+        }
+    }
+
+    /// Takes up the copy of a partition of this shard that has moved, now or when that can be.
+    pub(in crate::cluster) fn take_up_moved(&mut self, id: PartitionId) {
+        if self.catalog.placed(id).is_none() || !self.life.is_serving() {
+            return;
+        }
+        if !self.may_relocate(id) || self.has_to_go(id) {
+            self.growth.relocation.later.insert(id);
+            return;
+        }
+        let Some((me, cluster)) = self.copy_wanted_here(id).zip(self.cluster.as_mut()) else { return };
+        if cluster.replicas.copy_here(id).is_none() {
+            if self.store.partition(id).is_some() {
+                self.store.replicate(id);
+            } else if self.store.create_arriving(id) {
+                self.store.log_committed(id);
+            } else {
+                self.growth.relocation.later.insert(id);
+                return;
+            }
+            cluster.replicas.add(cluster.now, &self.store, id, me, self.catalog.first_voters(id));
+            self.set_limits_of(id.topic, &[id]);
+        }
+        self.want_copies(id);
+    }
+}

@@ -1,0 +1,193 @@
+//! What the controller decides by itself: where nodes are, that moves get on, which are next, and that a node has left. All of it follows
+//! from the metadata and from what others keep telling, so the next controller goes on where this one ends.
+
+use std::collections::BTreeMap;
+
+use ringmain_metadata::controller::{Command, Controller, Decision, REPLICATION_FACTOR_DEFAULT};
+use ringmain_metadata::layout::deciding::check_site;
+use ringmain_metadata::layout::{LayoutChange, Step, planning};
+use ringmain_metadata::level::Level;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::replica::status::WhyBehind;
+use ringmain_shard::time::Now;
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{LAYOUT_VERSION, MoveReport, Site};
+
+use super::placing::log_protocol_versions;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::host::requests::Waiting;
+use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
+
+/// Partitions that the cluster moves at a time by itself, and whose leaders are permitted at once to hold elections.
+const AT_A_TIME: usize = 256;
+/// Moves that one record ends.
+const ENDED_AT_ONCE: usize = 4_096;
+
+/// Of shard 0.
+#[derive(Debug, Default)]
+pub(super) struct Steward {
+    /// Where other nodes say that they are.
+    sites: BTreeMap<NodeId, Site>,
+    is_asking: bool,
+    /// This node has gone on without lost disks, and the metadata does not say so yet.
+    pub(super) recovery: Recovery,
+}
+
+/// How far that is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Recovery {
+    #[default]
+    None,
+    Begun,
+    Since(TimestampMs),
+}
+
+impl Steward {
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.sites.remove(&node);
+    }
+}
+
+impl ShardHost {
+    /// Says to a peer that was just connected where this node is.
+    pub(in crate::cluster) fn tell_site(&mut self, peer: Peer) {
+        let is_between_firsts = peer.shard == ShardId(0) && self.identity.shard == ShardId(0);
+        if let Some(links) = self
+            .links
+            .as_mut()
+            .filter(|links| is_between_firsts && links.version(peer.node) >= LAYOUT_VERSION)
+        {
+            // Said again with the next connection, if this one is lost.
+            let _ = links.send(peer, encode(Kind::Site, &self.growth.site, []));
+        }
+    }
+
+    /// A peer does.
+    pub(in crate::cluster) fn handle_site(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        if let Ok(site) = frame::decode::<Site>(frame.body)
+            && check_site(&site).is_ok()
+        {
+            self.growth.steward.sites.insert(from.node, site);
+        }
+    }
+
+    /// Asks for the next decision, if one is due. Where it `plans`, it looks at all partitions.
+    pub(super) fn poll_steward(&mut self, now: Now, plans: bool, effects: &mut Effects<Mail>) {
+        if self.growth.steward.is_asking || !self.life.is_serving() || self.may_lack_topics() {
+            return;
+        }
+        log_protocol_versions(self);
+        // A plan rests on all that is decided.
+        let plans = plans && self.controller.as_ref().is_some_and(Controller::is_idle);
+        let wish = self.recovery_to_record(now.wall).or_else(|| {
+            let wish = || self.departure(plans).or_else(|| self.next_moves(plans));
+            self.is_controller().then(|| self.new_sites().or_else(wish).or_else(|| self.next_steps()))?
+        });
+        if let Some(wish) = wish {
+            self.growth.steward.is_asking = true;
+            let number = self.requests.insert(Waiting::Steward);
+            self.send_command(number, Command::Layout(wish), effects);
+        }
+    }
+
+    /// That is decided, or is asked for again.
+    pub(crate) fn handle_steward_decided(&mut self, decision: &Decision) {
+        self.growth.steward.is_asking = false;
+        if let Err(refusal) = decision {
+            tracing::debug!("a change of the layout is tried again: {}", refusal.message);
+        }
+    }
+
+    fn recovery_to_record(&mut self, now: TimestampMs) -> Option<LayoutChange> {
+        let (recovery, node) = (&mut self.growth.steward.recovery, self.identity.node);
+        let at = match *recovery {
+            Recovery::None => return None,
+            Recovery::Begun => now,
+            Recovery::Since(at) => at,
+        };
+        let is_recorded =
+            self.catalog.layout().recoveries().iter().any(|known| (known.node, known.at) == (node, at));
+        *recovery = if is_recorded { Recovery::None } else { Recovery::Since(at) };
+        (!is_recorded && self.metadata_level() >= Level::LAYOUT)
+            .then_some(LayoutChange::Recovered { node, at })
+    }
+
+    /// Members that are elsewhere than the metadata says. A cluster that has never changed does without all that, and so can go back to an
+    /// older release, unless its nodes have racks or it has just taken over topics.
+    fn new_sites(&self) -> Option<LayoutChange> {
+        let (own, heard) = (&self.growth.site, &self.growth.steward.sites);
+        let has_racks = || heard.values().chain([own]).any(|site| site.rack.is_some());
+        let has_taken_over = || {
+            self.has_founded()
+                && self.catalog.members().len() >= usize::from(REPLICATION_FACTOR_DEFAULT)
+                && self.catalog.topics().any(|topic| topic.wants_copies)
+        };
+        let is_wanted = self.catalog.has_layout()
+            || (has_racks() || has_taken_over()) && self.metadata_level() >= Level::LAYOUT;
+        let links = self.links.as_ref().filter(|_| is_wanted)?;
+        let news = self.catalog.members().iter().filter_map(|member| {
+            let (node, known) = (member.node, self.catalog.layout().site(member.node));
+            let mut site = if node == self.identity.node { own } else { heard.get(&node)? }.clone();
+            if site.host.is_empty() {
+                // The rack of this node counts before another one has said where it finds it.
+                let host = links.working_host(node).or(known.map(|known| known.host.as_str()));
+                host.or((node == self.identity.node).then_some(""))?.clone_into(&mut site.host);
+            }
+            (known != Some(&site)).then_some((node, site))
+        });
+        Some(news.collect::<Vec<_>>()).filter(|news| !news.is_empty()).map(LayoutChange::Describe)
+    }
+
+    /// What leaders wait for.
+    fn next_steps(&self) -> Option<LayoutChange> {
+        let steps = |is_due: fn(&MoveReport) -> bool| {
+            let due = self.growth.progress.reports().filter(move |report| is_due(report));
+            let steps =
+                due.map(|&MoveReport { partition, serial, epoch, .. }| Step { partition, serial, epoch });
+            steps.filter_map(|step| Some((self.catalog.placed(step.partition)?, step)))
+        };
+        let permitted =
+            steps(|report| report.needs_permit).filter(|(placed, step)| placed.lacks_permit(step));
+        let permitted: Vec<Step> = permitted.map(|(_, step)| step).take(AT_A_TIME).collect();
+        let done = steps(|report| report.is_done).filter(|(placed, step)| placed.ends_with(step));
+        let done: Vec<Step> = done.map(|(_, step)| step).take(ENDED_AT_ONCE).collect();
+        (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
+    }
+
+    /// Whether a member is connected and heard, has room for replicas, and runs on the disk that the metadata names.
+    pub(super) fn takes_copies(&self, node: NodeId) -> bool {
+        let Some(cluster) = &self.cluster else { return false };
+        if node == self.identity.node {
+            return !self.store.lacks_disk_room();
+        }
+        // A node that has just stopped still counts as heard for a moment.
+        let is_connected = |links: &Links| links.connected().iter().any(|peer| peer.node == node);
+        self.links.as_ref().is_some_and(is_connected)
+            && cluster.replicas.why_behind(node) == WhyBehind::Copying
+            && !self.replaced_members().contains(&node)
+    }
+
+    fn next_moves(&self, plans: bool) -> Option<LayoutChange> {
+        let room = AT_A_TIME.saturating_sub(self.catalog.layout().moving().len());
+        let moves = plans.then(|| planning::plan(&self.catalog, |node| self.takes_copies(node), room))?;
+        (!moves.is_empty()).then_some(LayoutChange::Move { moves, throttle: None, is_planned: true })
+    }
+
+    /// A node that was to leave has neither a copy nor a vote any more.
+    fn departure(&self, plans: bool) -> Option<LayoutChange> {
+        let voters = self.store.partition(PartitionId::METADATA).filter(|_| plans)?.voters()?;
+        let is_needed = |node: NodeId| {
+            voters.0.iter().any(|voter| voter.node == node)
+                || self.catalog.partitions().any(|id| self.catalog.has_copy(node, id))
+        };
+        self.catalog
+            .layout()
+            .leaving()
+            .iter()
+            .copied()
+            .find(|&node| !is_needed(node))
+            .map(LayoutChange::Forget)
+    }
+}

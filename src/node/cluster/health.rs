@@ -1,0 +1,451 @@
+//! What is wrong with the cluster, a sentence each: for whoever asks, and for the log when it lasts.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::health::{leaderless_words, under_replicated_words};
+use ringmain_shard::replica::status::NodeBehind;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::Clock;
+use ringmain_wire::plural::{agreeing, counted};
+use tracing::{info, warn};
+
+use super::Cluster;
+use super::founding::named;
+use super::rollout::{self, SyncReports};
+use crate::host::ShardHost;
+use crate::peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
+
+/// Between two looks.
+const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+/// What passes by itself within this time is not reported: nodes that start, and elections.
+const LASTS: Duration = Duration::from_secs(4);
+/// Between two lines that say the same.
+const REPEATED_EVERY: Duration = Duration::from_secs(60);
+/// Between two messages that say what time it is here.
+const CLOCK_SENT_EVERY: Duration = Duration::from_secs(5);
+/// Clocks that are kept by NTP differ by far less.
+const CLOCK_OFF_MS_MAX: u64 = 10_000;
+
+/// What has been seen of the cluster, and what was reported of it.
+#[derive(Debug, Default)]
+pub(crate) struct Watch {
+    looked_at: Option<Mono>,
+    clock_sent: Option<Mono>,
+    clocks: BTreeMap<NodeId, HeardClock>,
+    standing: BTreeMap<Condition, Standing>,
+    pub(super) reports: SyncReports,
+}
+
+/// The clock of another node.
+#[derive(Clone, Copy, Debug)]
+struct HeardClock {
+    heard: Mono,
+    /// By how many milliseconds it was ahead then, and before.
+    ahead: [i64; 2],
+}
+
+impl HeardClock {
+    /// A message says that it is ahead by so much. One that was held up on its way says less than is true, and after a cut of the network
+    /// several of those come at once: together they say what the least late of them does.
+    fn hear(before: Option<Self>, now: Mono, ahead: i64) -> Self {
+        match before {
+            Some(Self { heard, ahead: [last, before] }) if now.since(heard) < CLOCK_SENT_EVERY / 2 => {
+                Self { heard, ahead: [last.max(ahead), before] }
+            }
+            before => Self { heard: now, ahead: [ahead, before.map_or(0, |before| before.ahead[0])] },
+        }
+    }
+}
+
+/// Something that is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    NoQuorum,
+    Leaderless,
+    UnderReplicated,
+    FurtherNodes,
+    InSyncMin,
+    EndlessMoves,
+    Clock(NodeId),
+    SharedAddress(NodeId),
+}
+
+/// Since when it is so.
+#[derive(Debug)]
+struct Standing {
+    since: Mono,
+    reported: Option<Mono>,
+}
+
+impl Watch {
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.looked_at.map(|looked_at| looked_at + LOOKED_AT_EVERY)
+    }
+
+    /// A node has left the cluster.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.clocks.remove(&node);
+    }
+
+    /// By how much a clock is ahead. A node that stood still has said what time it was then: once is not enough.
+    fn clock_ahead(&self, node: NodeId) -> Option<i64> {
+        self.clocks.get(&node)?.ahead.into_iter().min_by_key(|ahead| ahead.unsigned_abs())
+    }
+
+    /// The same, if that is too much.
+    fn clock_off(&self, node: NodeId) -> Option<i64> {
+        self.clock_ahead(node).filter(|ahead| ahead.unsigned_abs() > CLOCK_OFF_MS_MAX)
+    }
+
+    /// By how much the clock differs that differs most.
+    fn clock_difference_ms(&self) -> u64 {
+        let ahead = self.clocks.keys().filter_map(|&node| self.clock_ahead(node));
+        ahead.map(i64::unsigned_abs).max().unwrap_or(0)
+    }
+
+    /// What is wrong now: gives what is to be reported, and how many conditions are over that were reported.
+    fn handle(&mut self, now: Mono, wrong: Vec<(Condition, String)>) -> (Vec<String>, usize) {
+        let is_wrong = |condition: &Condition| wrong.iter().any(|(other, _)| other == condition);
+        let over = self.standing.extract_if(.., |condition, _| !is_wrong(condition));
+        let over = over.filter(|(_, standing)| standing.reported.is_some()).count();
+        let due = wrong.into_iter().filter(|&(condition, _)| {
+            let standing = self.standing.entry(condition).or_insert(Standing { since: now, reported: None });
+            let is_due = match standing.reported {
+                None => now.since(standing.since) >= LASTS,
+                Some(reported) => now.since(reported) >= REPEATED_EVERY,
+            };
+            if is_due {
+                standing.reported = Some(now);
+            }
+            is_due
+        });
+        (due.map(|(_, words)| words).collect(), over)
+    }
+}
+
+/// Topics that want more copies in sync than they have.
+fn in_sync_words(catalog: &Catalog) -> Option<String> {
+    let mut problems = catalog.topics().filter_map(Topic::in_sync_problem);
+    let first = problems.next()?;
+    Some(match problems.count() {
+        0 => first,
+        others => format!("{first}; the same is wrong with {}", counted(others as u64, "other topic")),
+    })
+}
+
+impl ShardHost {
+    /// Partitions that are led here and lack copies.
+    pub(crate) fn under_replicated(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.under_replicated(&self.store))
+    }
+
+    /// How often a copy of a partition that is led here has left the in-sync set.
+    pub(crate) fn copies_left_sync(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.copies_left_sync())
+    }
+
+    /// Partitions led elsewhere of which this node lacks records, the metadata among them.
+    pub(crate) fn catching_up(&self) -> u64 {
+        let Some(cluster) = &self.cluster else { return 0 };
+        let behind = cluster.replicas.catching_up(&self.store, |id| cluster.leaders.of(id).is_some());
+        // What this shard has not applied yet may give it more copies.
+        let controller = cluster.leaders.of(PartitionId::METADATA);
+        let is_elsewhere = controller.is_some_and(|controller| controller != self.identity.node);
+        behind.max(u64::from(is_elsewhere && !cluster.leaders.are_current()))
+    }
+
+    /// Whether this shard hears too few nodes of the cluster for anything to be decided.
+    pub(crate) fn is_without_quorum(&self) -> bool {
+        self.lacks_quorum().is_some()
+    }
+
+    /// By how much the clock of another node differs at most from this one's; only shard 0 is told of them.
+    pub(crate) fn clock_difference_ms(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.watch.clock_difference_ms())
+    }
+
+    /// Looks once a second what is wrong, and logs what has lasted.
+    pub(crate) fn watch_cluster(&mut self, now: Now) {
+        let Some(cluster) = &mut self.cluster else { return };
+        if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + LOOKED_AT_EVERY) {
+            return;
+        }
+        cluster.watch.looked_at = Some(now.mono);
+        self.tell_time(now);
+        rollout::send_report(self);
+        let mut wrong = self.conditions();
+        let shard = self.identity.shard;
+        let (leaderless, under_replicated) = (self.leaderless(), self.under_replicated());
+        if leaderless > 0 {
+            wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_words(leaderless))));
+        }
+        if under_replicated > 0 {
+            let words = under_replicated_words(under_replicated, &self.nodes_behind());
+            wrong.push((Condition::UnderReplicated, format!("shard {shard}: {words}")));
+        }
+        let Some(cluster) = &mut self.cluster else { return };
+        let (due, over) = cluster.watch.handle(now.mono, wrong);
+        due.iter().for_each(|words| warn!("{words}"));
+        if over > 0 && cluster.watch.standing.is_empty() {
+            info!("shard {shard}: all partitions have their leaders and copies again");
+        }
+    }
+
+    /// On shard 0: what concerns the whole cluster, apart from single connections.
+    fn conditions(&self) -> Vec<(Condition, String)> {
+        let is_concerned = self.identity.shard == ShardId(0) && self.dismissed_problem().is_none();
+        let Some(cluster) = self.cluster.as_ref().filter(|_| is_concerned) else {
+            return Vec::new();
+        };
+        let quorum = self.lacks_quorum().map(|words| (Condition::NoQuorum, words));
+        let further = self.further_nodes().map(|words| (Condition::FurtherNodes, words));
+        let in_sync = in_sync_words(&self.catalog).map(|words| (Condition::InSyncMin, words));
+        let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
+            let off = cluster.watch.clock_off(node)?;
+            let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
+            let words = format!(
+                "the clock of node {node} is {span} {side} this one's: records are dated and expire by it; keep the clocks of \
+                 all nodes by NTP"
+            );
+            Some((Condition::Clock(node), words))
+        });
+        let shared = self.shared_kafka_addresses().into_iter();
+        let shared = shared.map(|(node, words)| (Condition::SharedAddress(node), words));
+        let endless = self.endless_moves().map(|words| (Condition::EndlessMoves, words));
+        quorum.into_iter().chain(further).chain(in_sync).chain(endless).chain(clocks).chain(shared).collect()
+    }
+
+    /// Whether another node is connected and says something.
+    pub(super) fn is_there(&self, status: &PeerStatus) -> bool {
+        let is_heard = |cluster: &Cluster| cluster.replicas.is_heard(status.node);
+        status.connected > 0 && self.cluster.as_ref().is_some_and(is_heard)
+    }
+
+    /// Whether too few nodes of the cluster are there for anything to be decided.
+    fn lacks_quorum(&self) -> Option<String> {
+        let (links, cluster) = self.links.as_ref().zip(self.cluster.as_ref())?;
+        if self.catalog.has_layout() && cluster.leaders.of(PartitionId::METADATA).is_some() {
+            // Those who are to vote may not all do so yet.
+            return None;
+        }
+        let members: Vec<_> = self.catalog.voters().collect();
+        let reached = links.status().filter(|status| self.is_there(status));
+        let replaced = self.replaced_members();
+        let reached = reached.map(|status| status.node).filter(|node| !replaced.contains(node));
+        let reached: Vec<NodeId> = reached.collect();
+        let is_there = |node: NodeId| node == self.identity.node || reached.contains(&node);
+        let there = members.iter().filter(|member| is_there(member.node)).count();
+        let needed = members.len() / 2 + 1;
+        let gone: Vec<NodeId> =
+            members.iter().map(|member| member.node).filter(|&node| !is_there(node)).collect();
+        // Before it is founded there is nothing to be decided.
+        (!members.is_empty() && there < needed).then(|| {
+            if !replaced.is_empty() {
+                return format!(
+                    "no quorum: {there} of {} nodes can be reached with their data, {needed} are needed, and the {} of {} {} new; bring \
+                     back a node or a disk that has data, or, if there is none, see `cluster recover`",
+                    members.len(),
+                    agreeing(replaced.len(), "disk", "disks"),
+                    named(&replaced),
+                    agreeing(replaced.len(), "is", "are")
+                );
+            }
+            let (missing, names) = (needed - there, named(&gone));
+            let missing = if missing == gone.len() { names } else { format!("{missing} of {names}") };
+            format!(
+                "no quorum: {there} of {} nodes can be reached, {needed} are needed; records and changes of topics are refused until \
+                 {missing} can be reached again",
+                members.len()
+            )
+        })
+    }
+
+    /// Says what time it is here.
+    fn tell_time(&mut self, now: Now) {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        let is_early = cluster.watch.clock_sent.is_some_and(|sent| now.mono < sent + CLOCK_SENT_EVERY);
+        if is_early || self.identity.shard != ShardId(0) {
+            return;
+        }
+        cluster.watch.clock_sent = Some(now.mono);
+        for peer in links.connected().into_iter().filter(|peer| peer.shard == ShardId(0)) {
+            // Said again soon.
+            let _ = links.send(peer, encode(Kind::Clock, &Clock { wall: now.wall }, []));
+        }
+    }
+
+    /// Another node says what time it is there.
+    pub(super) fn handle_clock(&mut self, now: Now, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(Clock { wall }) = frame::decode(frame.body) else { return };
+        let off = wall.get().saturating_sub(now.wall.get());
+        if let Some(cluster) = &mut self.cluster {
+            let before = cluster.watch.clocks.get(&from.node).copied();
+            cluster.watch.clocks.insert(from.node, HeardClock::hear(before, now.mono, off));
+        }
+    }
+
+    /// On shard 0: the nodes, and what is wrong between them.
+    pub(crate) fn describe_cluster(&self) -> ClusterDescription {
+        let here = NodeDescription {
+            node: self.identity.node,
+            address: String::new(),
+            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+            shards: self.identity.shards,
+            reachable: true,
+            kafka_address: self.written_kafka_address(self.identity.node),
+        };
+        let mut nodes = vec![here];
+        let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
+        problems.extend(self.lease_problem().into_iter().chain(self.auth_problems()));
+        problems.extend(self.conditions().into_iter().map(|(_, words)| words));
+        for status in self.links.iter().flat_map(|links| links.status()) {
+            let reachable = self.is_there(&status);
+            problems.extend(problem_of(&status, reachable));
+            nodes.push(NodeDescription {
+                node: status.node,
+                address: status.address.to_string(),
+                broker_version: status.software,
+                shards: status.shards,
+                reachable,
+                kafka_address: self.written_kafka_address(status.node),
+            });
+        }
+        let now = self.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
+        problems.extend(self.links.iter().filter_map(|links| links.stranger(now)));
+        if let Some(dismissed) = self.dismissed_problem() {
+            problems = vec![dismissed];
+        }
+        nodes.sort_by_key(|node| node.node);
+        let controller = match &self.cluster {
+            None => Some(self.identity.node),
+            Some(cluster) => cluster.leaders.of(PartitionId::METADATA),
+        };
+        ClusterDescription {
+            cluster_id: self.cluster_id(),
+            node: self.identity.node,
+            controller: controller.unwrap_or(NO_NODE),
+            nodes,
+            problems,
+        }
+    }
+
+    /// The cluster that this node belongs to; one that never had a peer is one by itself.
+    pub(crate) fn cluster_id(&self) -> [u8; 16] {
+        self.catalog.cluster().unwrap_or(self.identity.cluster_id)
+    }
+}
+
+/// What keeps a node apart, in one sentence.
+fn problem_of(status: &PeerStatus, is_there: bool) -> Option<String> {
+    let PeerStatus { node, address, connected, problem, .. } = status;
+    let words = match problem {
+        Some(problem) => problem.as_str(),
+        None if *connected == 0 => "cannot be reached",
+        None if !is_there => "does not answer: it hangs, or the network drops its packets",
+        None => return None,
+    };
+    Some(format!("node {node} ({address}) {words}"))
+}
+
+/// A length of time as people say it.
+pub(super) fn span(milliseconds: u64) -> String {
+    match milliseconds / 1_000 {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+impl ShardHost {
+    /// Nodes that lack copies of what is led here.
+    pub(crate) fn nodes_behind(&self) -> Vec<NodeBehind> {
+        self.cluster.as_ref().map_or_else(Vec::new, |cluster| cluster.replicas.behind(&self.store))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_wire::ids::TopicId;
+    use ringmain_wire::native::messages::ConfigEntry;
+
+    use super::*;
+
+    const START: Mono = Mono(9_000_000_000);
+
+    #[test]
+    fn what_lasts_is_told_once_a_minute_and_its_end_is_noticed() {
+        let mut watch = Watch::default();
+        let wrong = || vec![(Condition::NoQuorum, "no quorum".to_owned())];
+        assert_eq!(watch.handle(START, wrong()), (Vec::new(), 0));
+        assert_eq!(watch.handle(START + LASTS / 2, Vec::new()), (Vec::new(), 0), "nobody heard of it");
+        assert_eq!(watch.handle(START, wrong()), (Vec::new(), 0));
+        assert_eq!(watch.handle(START + LASTS, wrong()), (vec!["no quorum".to_owned()], 0));
+        assert_eq!(watch.handle(START + LASTS * 2, wrong()), (Vec::new(), 0));
+        assert_eq!(watch.handle(START + LASTS + REPEATED_EVERY, wrong()).0.len(), 1);
+        assert_eq!(watch.handle(START + REPEATED_EVERY * 2, Vec::new()), (Vec::new(), 1));
+    }
+
+    #[test]
+    fn a_topic_that_can_take_nothing_is_named_and_others_like_it_are_counted() {
+        let mut catalog = Catalog::default();
+        let mut told = |id, name: &str, needed: &str| {
+            catalog.apply(&Change::CreateTopic {
+                id: TopicId([id; 16]),
+                name: name.to_owned(),
+                partitions: 1,
+                replication_factor: 3,
+                configs: vec![ConfigEntry {
+                    key: "min.insync.replicas".to_owned(),
+                    value: needed.to_owned(),
+                }],
+            });
+            in_sync_words(&catalog)
+        };
+        assert_eq!(told(1, "orders", "3"), None);
+        let first = told(2, "payments", "4").unwrap();
+        assert!(first.starts_with("topic \"payments\" takes no records with acks=all: "), "{first}");
+        let both = told(3, "sales", "5").unwrap();
+        assert_eq!(both, format!("{first}; the same is wrong with 1 other topic"));
+    }
+
+    #[test]
+    fn messages_that_a_cut_has_held_up_say_nothing_of_a_clock() {
+        let mut clock = None;
+        let mut hear = |seconds: u64, ahead| {
+            clock = Some(HeardClock::hear(clock, Mono(0) + Duration::from_secs(seconds), ahead));
+            clock.unwrap().ahead
+        };
+        assert_eq!(hear(5, 2), [2, 0]);
+        // What was sent in a minute comes at once, the oldest first.
+        for late in (1..12).rev() {
+            hear(70, -5_000 * late);
+        }
+        assert_eq!(hear(70, -3), [-3, 2]);
+        assert_eq!(hear(75, 1), [1, -3]);
+        // It really is behind.
+        hear(80, -60_000);
+        assert_eq!(hear(85, -60_000), [-60_000, -60_000]);
+    }
+
+    #[test]
+    fn a_clock_is_off_when_it_was_twice() {
+        let mut watch = Watch::default();
+        let heard = |ahead| HeardClock { heard: Mono(0), ahead };
+        watch.clocks.insert(NodeId(2), heard([-3_600_000, 3]));
+        assert_eq!(watch.clock_off(NodeId(2)), None, "it may have stood still");
+        assert_eq!(watch.clock_difference_ms(), 3);
+        watch.clocks.insert(NodeId(2), heard([-3_600_100, -3_600_000]));
+        watch.clocks.insert(NodeId(3), heard([20_000, 20_000]));
+        assert_eq!(watch.clock_off(NodeId(2)), Some(-3_600_000));
+        assert_eq!(watch.clock_difference_ms(), 3_600_000, "that of node 3 is nearer");
+        let spans = [12_345, 600_000, 3_600_000, 7_200_000, 200_000_000].map(span);
+        assert_eq!(spans, ["12 s", "10 min", "60 min", "2 h", "2 days"]);
+    }
+}

@@ -1,0 +1,333 @@
+//! Who leads which partition, as far as this node knows: every shard has all of it, because every shard answers clients.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ringmain_metadata::controller::{Refusal, unknown_topic};
+use ringmain_shard::reason::Reason;
+use ringmain_shard::replica::LeaderChange;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
+
+use super::Cluster;
+use crate::host::ShardHost;
+use crate::metadata::post::MetadataPost;
+
+/// So many deleted topics are remembered.
+const DELETED_MAX: usize = 1_000;
+
+/// Leaders by partition.
+#[derive(Debug, Default)]
+pub(crate) struct Leaders {
+    known: BTreeMap<PartitionId, (LeaderEpoch, Option<NodeId>)>,
+    /// Topics that were deleted last. Other shards and nodes may have said who leads them before they knew that.
+    deleted: VecDeque<TopicId>,
+    /// A controller is heard, and all that was decided before is applied on this shard.
+    is_current: bool,
+    /// The same of the controller that was heard last, though none may be heard now.
+    has_caught_up: bool,
+}
+
+impl Leaders {
+    /// What a shard has learnt. Of two leaders the one of the newer epoch counts.
+    pub(crate) fn note(&mut self, change: &LeaderChange) {
+        if !self.known.contains_key(&change.partition) && self.deleted.contains(&change.partition.topic) {
+            return;
+        }
+        let known = self.known.entry(change.partition).or_default();
+        if change.epoch >= known.0 {
+            // Whoever is heard after a while has decided what this node does not know.
+            let is_other = change.partition == PartitionId::METADATA && change.leader != known.1;
+            self.is_current &= !is_other;
+            self.has_caught_up &= !is_other || change.leader.is_none();
+            *known = (change.epoch, change.leader);
+        }
+    }
+
+    /// The leader of a partition that has several copies.
+    pub(crate) fn of(&self, id: PartitionId) -> Option<NodeId> {
+        self.known.get(&id)?.1
+    }
+
+    /// All that was decided before the controller was heard is applied on this shard.
+    pub(crate) fn note_current(&mut self) {
+        (self.is_current, self.has_caught_up) = (true, true);
+    }
+
+    /// Whether that is so.
+    pub(super) fn are_current(&self) -> bool {
+        self.is_current
+    }
+
+    /// Whether it was so when a controller was last heard.
+    pub(super) fn have_caught_up(&self) -> bool {
+        self.has_caught_up
+    }
+
+    /// Partitions of a topic that is deleted have no leader, whatever is still said of them.
+    pub(crate) fn forget(&mut self, id: PartitionId) {
+        self.known.remove(&id);
+        if self.deleted.back() != Some(&id.topic) {
+            self.deleted.push_back(id.topic);
+            if self.deleted.len() > DELETED_MAX {
+                self.deleted.pop_front();
+            }
+        }
+    }
+}
+
+impl ShardHost {
+    /// Who leads a partition and since which epoch, if that is known.
+    pub(crate) fn leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
+        self.leader_among(id, &self.catalog.copies(id))
+    }
+
+    /// The same where its copies are known.
+    pub(crate) fn leader_among(&self, id: PartitionId, copies: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
+        let here = (Some(self.identity.node), self.leader_epoch);
+        let Some(cluster) = &self.cluster else { return here };
+        match copies {
+            // The only copy is led where it is.
+            [] => here,
+            &[only] if id != PartitionId::METADATA && self.catalog.placed(id).is_none() => {
+                match only == self.identity.node {
+                    true if self.catalog.members().contains(&cluster.me) => here,
+                    // A new disk has yet to learn what has moved away since.
+                    true => (None, LeaderEpoch(-1)),
+                    false => (Some(only), LeaderEpoch(-1)),
+                }
+            }
+            copies => {
+                let has_copy = copies.contains(&self.identity.node);
+                let is_up = |node: NodeId| {
+                    let peer = self.counterpart(node, id);
+                    peer.is_some_and(|peer| {
+                        self.links.as_ref().is_some_and(|links| links.room(links.nearest_to(peer)) > 0)
+                    })
+                };
+                match cluster.leaders.known.get(&id) {
+                    Some(&(epoch, leader)) if has_copy || leader.is_some_and(is_up) => (leader, epoch),
+                    _ if has_copy => (None, LeaderEpoch(-1)),
+                    // A node without a copy hears of a new leader later than those that have one: they send on.
+                    _ => (copies.iter().copied().find(|&node| is_up(node)), LeaderEpoch(-1)),
+                }
+            }
+        }
+    }
+
+    /// Partitions of this shard that nobody leads now, the metadata among them.
+    pub(crate) fn leaderless(&self) -> u64 {
+        if self.is_given_up() {
+            // Nobody is to lead what it has.
+            return 0;
+        }
+        let replicated = self.store.partitions().filter(|partition| partition.is_replicated());
+        let is_led = |id| self.cluster.as_ref().is_some_and(|cluster| cluster.leaders.of(id).is_some());
+        replicated.filter(|partition| !is_led(partition.id())).count() as u64
+    }
+
+    /// How many copies of a partition that is led here keep up.
+    pub(crate) fn copies_in_sync(&self, now: Mono, id: PartitionId) -> usize {
+        self.cluster.as_ref().map_or(1, |cluster| cluster.replicas.in_sync(now, id, &self.store))
+    }
+
+    /// Whether others may know topics that this shard does not: it hears no controller, has not applied all that was decided before it
+    /// did, has no lease, or has just stood still.
+    pub(crate) fn may_lack_topics(&self) -> bool {
+        let is_behind = |cluster: &Cluster| !cluster.leaders.is_current || cluster.replicas.has_just_woken();
+        self.is_outside_cluster() || self.cluster.as_ref().is_some_and(is_behind) || !self.has_lease()
+    }
+
+    /// What is said of a topic that is not known.
+    pub(crate) fn why_unknown(&self) -> Reason {
+        if self.may_lack_topics() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
+    }
+
+    /// The same in words.
+    pub(crate) fn refuse_unknown_topic(&self, name: &str) -> Refusal {
+        self.refuse_to_judge().unwrap_or_else(|| unknown_topic(name))
+    }
+
+    /// Why this node does not say that there is no topic of some name; none where it can.
+    pub(crate) fn refuse_to_judge(&self) -> Option<Refusal> {
+        let hears_one = |cluster: &Cluster| cluster.leaders.of(PartitionId::METADATA).is_some();
+        let message = if !self.is_outside_cluster() && self.cluster.as_ref().is_some_and(hears_one) {
+            "this node is still learning the topics of its cluster, and may not know all of them; try again"
+        } else {
+            "this node does not reach the controller of its cluster, and may not know all topics; see `cluster health`"
+        };
+        self.may_lack_topics().then(|| Refusal { reason: Reason::NotLeader, message: message.to_owned() })
+    }
+
+    /// This node has peers and is in no cluster with them yet.
+    pub(crate) fn is_outside_cluster(&self) -> bool {
+        self.cluster.is_some() && self.catalog.cluster().is_none()
+    }
+
+    /// This node learns the metadata of a cluster, and has not come to who founded it and so has the topics from before. Until then
+    /// their partitions here are nobody's: they go when the founder is known.
+    pub(crate) fn awaits_founder(&self) -> bool {
+        let is_led_elsewhere = |cluster: &Cluster| {
+            let metadata = cluster.leaders.known.get(&PartitionId::METADATA);
+            metadata.is_some_and(|&(_, leader)| leader != Some(self.identity.node))
+        };
+        self.catalog.cluster().is_none() && self.cluster.as_ref().is_some_and(is_led_elsewhere)
+    }
+
+    /// Other nodes of the cluster that this shard cannot talk to.
+    pub(crate) fn unreachable_nodes(&self) -> u64 {
+        let nodes = self.links.iter().flat_map(|links| links.status());
+        nodes.filter(|node| node.connected == 0).count() as u64
+    }
+
+    /// Another shard of this node has learnt who leads its partitions.
+    pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
+        self.groups.note_moved();
+        self.transactions.note_moved();
+        if let Some(cluster) = &mut self.cluster {
+            changes.iter().for_each(|change| cluster.leaders.note(change));
+        }
+    }
+
+    /// This shard has applied all that was decided before the controller was heard.
+    pub(crate) fn note_current(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.leaders.note_current();
+            for (id, leader) in cluster.held_back.take().into_iter().flatten() {
+                cluster.replicas.ask_again(id, leader);
+            }
+        }
+    }
+
+    /// Tells all shards of this node what the copies of this one have learnt.
+    pub(super) fn poll_leaders(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let mut changes: Vec<LeaderChange> = core::iter::from_fn(|| cluster.replicas.poll_change()).collect();
+        let announced = core::mem::take(&mut cluster.announcements.leaders);
+        if changes.is_empty() && announced.is_empty() {
+            return;
+        }
+        self.announce(&changes);
+        changes.extend(announced);
+        let Some(cluster) = &mut self.cluster else { return };
+        changes.iter().for_each(|change| cluster.leaders.note(change));
+        self.groups.note_moved();
+        self.transactions.note_moved();
+        let others = (0..self.identity.shards).map(ShardId).filter(|&shard| shard != self.identity.shard);
+        for to in others {
+            self.peers.metadata_post.push(to, MetadataPost::Leaders { changes: changes.clone() });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::effect::Effect;
+    use ringmain_shard::event::Event;
+    use ringmain_shard::host::Host;
+    use ringmain_shard::partition::Partition;
+    use ringmain_shard::time::Now;
+    use ringmain_wal::state::ReplicaId;
+    use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
+
+    use super::*;
+    use crate::data::FetchPart;
+    use crate::host::mail::{Mail, QUEUE_ROOM};
+    use crate::host::testing;
+    use crate::peer::{Introduction, Links, PeerAddress};
+
+    /// One turn of a shard that gets mail from the other one, and what it sends there.
+    fn turn(host: &mut ShardHost, mail: Vec<Mail>) -> Vec<Mail> {
+        let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(1_800_000_000_000) };
+        let from = ShardId(1 - host.identity.shard.get());
+        let mut effects = Vec::new();
+        for mail in mail {
+            host.handle(now, Event::Mail { from, mail }, &mut effects);
+        }
+        host.finish_turn(now, &mut effects);
+        let sent = effects.into_iter().filter_map(|effect| match effect {
+            Effect::Mail { mail, .. } => Some(mail),
+            _ => None,
+        });
+        sent.collect()
+    }
+
+    #[test]
+    fn a_shard_that_is_busy_while_a_node_is_lost_learns_of_every_new_leader() {
+        const PARTITIONS: u32 = 10_000;
+        let [mut here, mut busy] = [0, 1].map(|shard| {
+            let this = Introduction { node: NodeId(1), shard: ShardId(shard), ..Introduction::default() };
+            let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
+            ShardHost::new(testing::config(ShardId(shard), 2)).linked(Links::new(this, vec![peer]))
+        });
+        let partition = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
+        let mut queue = Vec::new();
+        for index in 0..PARTITIONS {
+            // Each election ends in a turn of its own.
+            let change =
+                LeaderChange { partition: partition(index), epoch: LeaderEpoch(2), leader: Some(NodeId(2)) };
+            here.cluster.as_mut().unwrap().announcements.leaders.push(change);
+            queue.extend(turn(&mut here, Vec::new()));
+        }
+        assert!(queue.len() <= QUEUE_ROOM, "{} messages for {QUEUE_ROOM} places", queue.len());
+        while !queue.is_empty() {
+            let answers = turn(&mut busy, core::mem::take(&mut queue));
+            queue = turn(&mut here, answers);
+        }
+        let leaders = &busy.cluster.as_ref().unwrap().leaders;
+        assert!((0..PARTITIONS).all(|index| leaders.of(partition(index)) == Some(NodeId(2))));
+    }
+
+    #[test]
+    fn what_is_said_late_of_a_deleted_topic_is_not_kept() {
+        let partition = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
+        let change = |index| LeaderChange {
+            partition: partition(index),
+            epoch: LeaderEpoch(2),
+            leader: Some(NodeId(2)),
+        };
+        let mut leaders = Leaders::default();
+        leaders.note(&change(0));
+        [0, 1].into_iter().for_each(|index| leaders.forget(partition(index)));
+        [0, 1].into_iter().for_each(|index| leaders.note(&change(index)));
+        assert!(leaders.known.is_empty(), "{leaders:?}");
+        assert_eq!(leaders.deleted.len(), 1);
+    }
+
+    #[test]
+    fn topics_from_before_the_cluster_are_nobodys_until_their_node_is_known() {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
+        let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));
+        let create = Change::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+        };
+        host.catalog.apply(&create);
+        let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        host.store.create(partition);
+        let part = FetchPart {
+            isolation: ringmain_shard::partition::Isolation::Committed,
+            partition,
+            offset: Offset::ZERO,
+            bytes_max: 1_000,
+            leader_epoch: LeaderEpoch(-1),
+            from_leader: true,
+        };
+        // Whether records are taken here, and whether they are read here.
+        let serves =
+            |host: &ShardHost| (host.led_elsewhere(partition), host.readable(&part).map(Partition::id));
+        assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it runs alone, as far as it knows");
+        let controller =
+            LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(4), leader: Some(NodeId(2)) };
+        host.note_leaders(&[controller]);
+        let nobodys = Reason::NotLeader;
+        assert_eq!(serves(&host), (Err(nobodys), Err(nobodys)), "the topic may be another node's");
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
+        host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it is this one's");
+    }
+}

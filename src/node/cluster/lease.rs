@@ -1,0 +1,260 @@
+//! The metadata lease: for how long this node may respond to clients from the metadata that it has.
+//!
+//! A *revocation* is a metadata change after which old metadata gives wrong results: a deleted topic, or a change of users, permissions or
+//! the login mode. The controller [grants](super::grants) a lease only to a node that has applied all revocations, and acknowledges a
+//! revocation only when every node has applied it or can no longer hold a lease. So a node with a lease knows every acknowledged revocation.
+//!
+//! A lease outlasts the election of a controller, so clients notice nothing of that. A node that reaches other nodes but not the controller
+//! gets the rest of their leases. Shard 0 renews the lease and publishes it to the other shards, behind the changes that it covers.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use ringmain_access::login::Demand;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::replica::HEARTBEAT_EVERY;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
+
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::metadata::post::MetadataPost;
+use crate::peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
+
+/// How long a lease lasts, from the moment at which it was requested.
+pub(super) const LEASE: Duration = Duration::from_secs(2);
+/// Time between two requests. The rest of the lease covers the detection of a lost controller and the election of the next.
+const RENEW_EVERY: Duration = Duration::from_millis(400);
+/// How long a majority has to be down before a node without a lease serves what it has: nodes that start together get this much time.
+const ALONE_AFTER: Duration = Duration::from_secs(10);
+
+/// What shard 0 publishes to the other shards of its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaseStatus {
+    /// When the lease ends. `None` until this process has had one.
+    until: Option<Mono>,
+    /// There is no lease, and the nodes that could decide anything without this one are known to be down.
+    is_alone: bool,
+    /// The login mode that this node enforces.
+    demand: Demand,
+}
+
+/// The lease of this node, as one shard sees it.
+#[derive(Debug, Default)]
+pub(crate) struct Lease {
+    now: Mono,
+    status: LeaseStatus,
+    /// The node runs alone until its cluster is founded, and has all metadata up to that moment.
+    pub(crate) starts_valid: bool,
+    /// On shard 0.
+    renewal: Renewal,
+}
+
+#[derive(Debug, Default)]
+struct Renewal {
+    due: Mono,
+    /// The controller, the last revocation and whether the node had caught up, as of the last request. A change is worth a request at once.
+    basis: (Option<NodeId>, Offset, bool),
+    /// The controller has not granted the last request.
+    is_pending: bool,
+    /// See [`LeaseRequest::confirmed`].
+    confirmed: Option<Offset>,
+    /// Nodes whose hosts refuse connections: no broker runs there.
+    stopped: BTreeSet<NodeId>,
+    majority_down_since: Option<Mono>,
+    published: LeaseStatus,
+}
+
+impl Lease {
+    /// Time passes.
+    pub(crate) fn handle_time(&mut self, now: Mono) {
+        self.now = now;
+    }
+
+    /// The connection to another node has changed.
+    pub(super) fn handle_link_event(&mut self, event: &LinkEvent) {
+        let (LinkEvent::Up { peer, .. } | LinkEvent::Lost { peer, .. }) = event;
+        if peer.shard != ShardId(0) {
+            return;
+        }
+        if matches!(event, LinkEvent::Lost { loss: Loss::Refused, .. }) {
+            self.renewal.stopped.insert(peer.node);
+        } else {
+            self.renewal.stopped.remove(&peer.node);
+        }
+    }
+
+    /// The lease lasts at least until then.
+    pub(super) fn extend(&mut self, until: Mono) {
+        self.status.until = self.status.until.max(Some(until));
+    }
+
+    /// How long the lease still lasts, if it does.
+    pub(super) fn remaining(&self) -> Option<Duration> {
+        self.status.until.filter(|&until| self.now < until).map(|until| until.since(self.now))
+    }
+
+    /// Whether this process has ever had a lease.
+    pub(super) const fn was_held(&self) -> bool {
+        self.status.until.is_some()
+    }
+
+    /// Whether the node has no lease, and nobody is left who could grant one or revoke anything.
+    pub(super) const fn is_alone(&self) -> bool {
+        self.status.is_alone
+    }
+}
+
+impl ShardHost {
+    /// Whether this shard knows every revocation that was acknowledged. A node without a cluster always does.
+    pub(crate) fn has_lease(&self) -> bool {
+        let Some(cluster) = &self.cluster else { return true };
+        !cluster.is_given_up && (cluster.lease.remaining().is_some() || self.follows_older_controller())
+    }
+
+    /// Older releases grant no leases. During an upgrade, having caught up with such a controller counts as one.
+    fn follows_older_controller(&self) -> bool {
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.leaders.are_current()) else {
+            return false;
+        };
+        let version = |node| self.links.as_ref().map_or(0, |links| links.version(node));
+        let controller = cluster.leaders.of(PartitionId::METADATA);
+        controller.is_none_or(|node| node != self.identity.node && version(node) < SAFEGUARDS_VERSION)
+    }
+
+    /// Keeps the lease alive. Runs in every turn, after the committed metadata has been applied.
+    pub(super) fn poll_lease(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let is_implied = self.follows_older_controller();
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.lease.handle_time(now);
+        if is_implied {
+            cluster.lease.extend(now + LEASE);
+        }
+        if self.identity.shard != ShardId(0) {
+            return;
+        }
+        let controller = cluster.leaders.of(PartitionId::METADATA);
+        let basis = (controller, cluster.grants.revoked, cluster.leaders.are_current());
+        let renewal = &cluster.lease.renewal;
+        if now >= renewal.due || basis != renewal.basis {
+            let pause = if cluster.lease.remaining().is_some() { RENEW_EVERY } else { HEARTBEAT_EVERY };
+            (cluster.lease.renewal.due, cluster.lease.renewal.basis) = (now + pause, basis);
+            self.poll_auth(effects);
+            self.renew_lease(now, controller);
+            self.note_whether_alone(now, controller);
+        }
+        self.poll_grants(now, effects);
+        self.publish_lease();
+    }
+
+    fn renew_lease(&mut self, now: Mono, controller: Option<NodeId>) {
+        let needs_nobody = controller.is_none() && self.has_all_metadata();
+        let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up) else { return };
+        if needs_nobody {
+            return cluster.lease.extend(now + LEASE);
+        }
+        // Offsets compare only once this log is known to be a prefix of the controller's.
+        if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {
+            return;
+        }
+        let renewal = &mut cluster.lease.renewal;
+        let (start, applied, confirmed) = (self.identity.seed, cluster.applied, renewal.confirmed);
+        let request = LeaseRequest { start, sent_ns: now.0, applied, confirmed };
+        let asks_all = core::mem::replace(&mut renewal.is_pending, true) && confirmed.is_some();
+        if controller == Some(self.identity.node) {
+            return cluster.grants.handle_request(self.identity.node, request);
+        }
+        let Some(links) = &mut self.links else { return };
+        for peer in links.connected() {
+            if peer.shard == ShardId(0)
+                && (asks_all || controller == Some(peer.node))
+                && links.version(peer.node) >= SAFEGUARDS_VERSION
+            {
+                // A request that is lost is followed by the next.
+                let _ = links.send(peer, encode(Kind::LeaseRequest, &request, []));
+            }
+        }
+    }
+
+    /// Whether nothing can have been decided that this node has not applied: it has run alone so far, or no majority exists without it.
+    fn has_all_metadata(&self) -> bool {
+        let Some((cluster, log)) = self.cluster.as_ref().zip(self.store.partition(PartitionId::METADATA))
+        else {
+            return false;
+        };
+        if !log.is_replicated() {
+            return self.is_outside_cluster() && log.end() > Offset::ZERO;
+        }
+        let is_needed =
+            log.voters().is_some_and(|voters| voters.0.len() <= 2 && voters.0.contains(&cluster.me));
+        is_needed && cluster.lease.was_held() && log.end() == cluster.applied
+    }
+
+    fn note_whether_alone(&mut self, now: Mono, controller: Option<NodeId>) {
+        // An operator who bypasses logins has taken charge of this node, and may have to get records out of it.
+        let is_down = controller.is_none() && (self.login_desk.logins.is_bypassed || self.is_majority_down());
+        let Some(Lease { status, renewal, .. }) = self.cluster.as_mut().map(|cluster| &mut cluster.lease)
+        else {
+            return;
+        };
+        renewal.majority_down_since = is_down.then(|| renewal.majority_down_since.unwrap_or(now));
+        status.is_alone = renewal.majority_down_since.is_some_and(|since| now >= since + ALONE_AFTER);
+    }
+
+    /// Whether the other voters that may be running with their data are no majority. A silent node may be: the fault may be the network's.
+    fn is_majority_down(&self) -> bool {
+        let Some(cluster) = &self.cluster else { return false };
+        let logged = self.store.partition(PartitionId::METADATA).and_then(|log| log.voters());
+        let voters = logged.map_or_else(|| self.catalog.voters().collect(), |voters| voters.0.clone());
+        let (stopped, replaced) = (&cluster.lease.renewal.stopped, self.replaced_members());
+        let may_run = |node: &NodeId| {
+            *node != self.identity.node && !stopped.contains(node) && !replaced.contains(node)
+        };
+        !voters.is_empty()
+            && voters.iter().map(|voter| voter.node).filter(may_run).count() * 2 <= voters.len()
+    }
+
+    /// Another node grants a request of this one.
+    pub(super) fn handle_lease_grant(&mut self, frame: &PeerFrame<'_>) {
+        if let Ok(grant) = frame::decode(frame.body) {
+            self.accept_grant(grant);
+        }
+    }
+
+    pub(super) fn accept_grant(&mut self, LeaseGrant { request, valid_ms, is_from_controller }: LeaseGrant) {
+        let Some(cluster) = self.cluster.as_mut().filter(|_| request.start == self.identity.seed) else {
+            return;
+        };
+        let lease = &mut cluster.lease;
+        lease.extend(Mono(request.sent_ns) + Duration::from_millis(valid_ms.into()));
+        if is_from_controller {
+            lease.renewal.is_pending = false;
+            lease.renewal.confirmed = lease.renewal.confirmed.max(Some(request.applied));
+        }
+    }
+
+    fn publish_lease(&mut self) {
+        let Some(cluster) = self.cluster.as_mut().filter(|_| self.life.is_serving()) else { return };
+        let status = LeaseStatus { demand: self.login_desk.logins.demand, ..cluster.lease.status };
+        if core::mem::replace(&mut cluster.lease.renewal.published, status) != status {
+            for shard in 1..self.identity.shards {
+                self.peers.metadata_post.push(ShardId(shard), MetadataPost::Lease(status));
+            }
+        }
+    }
+
+    /// Shard 0 has published the lease.
+    pub(crate) fn handle_lease_status(&mut self, status: LeaseStatus, effects: &mut Effects<Mail>) {
+        self.enforce_logins(status.demand, effects);
+        if let Some(Lease { status: own, .. }) = self.cluster.as_mut().map(|cluster| &mut cluster.lease) {
+            *own = LeaseStatus { until: own.until.max(status.until), ..status };
+        }
+    }
+}
+
+/// The first shard of a node, which deals with leases.
+pub(super) const fn first_shard(node: NodeId) -> Peer {
+    Peer { node, shard: ShardId(0) }
+}

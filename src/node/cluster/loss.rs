@@ -1,0 +1,388 @@
+//! Most disks are lost for good, so no majority ever comes: where people accept that whatever only those had is gone, what is left goes
+//! on.
+//!
+//! Of a whole cluster, one node may be left: it goes on alone, and the others are filled from it. Where several have something, their
+//! copies of the metadata decide together which of them goes on. Once the metadata has a leader, so do those of each partition that has
+//! none.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_shard::partition::Partition;
+use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use tracing::warn;
+
+use super::founding::{Founding, named};
+use crate::host::ShardHost;
+use crate::metadata::post::MetadataPost;
+
+/// When the metadata has had a leader for so long, partitions have theirs if they can, and it names all disks that are new.
+const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+
+/// How people have accepted a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Acceptance {
+    /// At the start of this node.
+    Flag,
+    /// While it runs, and for all nodes at once.
+    Command,
+}
+
+impl Acceptance {
+    const fn words(self) -> &'static str {
+        match self {
+            Self::Flag => "--accept-loss was given",
+            Self::Command => "`cluster recover` was run",
+        }
+    }
+
+    /// What people have to do afterwards.
+    const fn remedy(self) -> &'static str {
+        match self {
+            Self::Flag => "; leave that flag out at the next start",
+            Self::Command => "",
+        }
+    }
+}
+
+impl Founding {
+    /// Whether only this node has anything of its cluster: all other members say that they are in none, on disks that it does not know.
+    fn is_last(&self, members: &[ReplicaId]) -> bool {
+        let is_new = |member: &ReplicaId| {
+            self.heard.get(&member.node).is_some_and(|standing| {
+                standing.copy != member.copy && standing.cluster.is_none() && !standing.has_data
+            })
+        };
+        members.len() > 1
+            && members.contains(&self.me)
+            && members.iter().all(|member| *member == self.me || is_new(member))
+    }
+
+    /// All copies of the metadata that are left. None while a member has not said what it has.
+    fn heirs(&self, members: &[ReplicaId]) -> Option<Voters> {
+        let mut heirs = vec![self.me];
+        for member in members.iter().filter(|member| member.node != self.me.node) {
+            let standing = self.heard.get(&member.node)?;
+            if standing.cluster.is_some() || standing.has_data {
+                heirs.push(ReplicaId { node: member.node, copy: standing.copy });
+            }
+        }
+        Some(Voters(heirs))
+    }
+}
+
+impl ShardHost {
+    /// On shard 0: other members that have another disk than the cluster knows.
+    pub(super) fn replaced_members(&self) -> Vec<NodeId> {
+        let founding = self.cluster.as_ref().and_then(|cluster| cluster.founding.as_ref());
+        let Some(founding) = founding else { return Vec::new() };
+        let is_replaced = |member: &&ReplicaId| {
+            member.node != self.identity.node
+                && founding.copy(member.node).is_some_and(|copy| copy != **member)
+        };
+        self.catalog.members().iter().filter(is_replaced).map(|member| member.node).collect()
+    }
+
+    /// On shard 0: goes on without lost disks if people accept that.
+    pub(super) fn poll_loss(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
+        let (given, remedy) = (accepted.words(), accepted.remedy());
+        let is_replaced = |voter: &ReplicaId| founding.copy(voter.node).is_some_and(|copy| copy != *voter);
+        cluster.replicas.resign_without(cluster.now, PartitionId::METADATA, is_replaced, &mut self.store);
+        // This node may have been the controller until just now.
+        let leads_on =
+            |node: NodeId| node != cluster.me.node || cluster.replicas.leads(PartitionId::METADATA);
+        if cluster.loss_due.is_some() || cluster.leaders.of(PartitionId::METADATA).is_some_and(leads_on) {
+            return self.poll_lost_partitions(accepted);
+        }
+        // What a node has said before it stopped says nothing of the disk with which it starts next.
+        let is_there =
+            |member: &ReplicaId| member.node == cluster.me.node || cluster.replicas.is_heard(member.node);
+        let members = self.catalog.members();
+        if members.is_empty() || !members.iter().all(is_there) {
+            return;
+        }
+        if !founding.is_last(members) {
+            let Some(heirs) = founding.heirs(members) else { return };
+            if cluster.replicas.inherit(cluster.now, PartitionId::METADATA, heirs, &self.store) {
+                warn!(
+                    "most disks with the metadata of the cluster are lost, and {given}: this node goes on with what it has, unless \
+                     another one has more, which this log names then; if there is still no controller after a minute, run \
+                     `cluster recover`"
+                );
+                self.note_recovery();
+            }
+            return;
+        }
+        cluster.accepts_loss = None;
+        warn!("all other nodes have new disks, and {given}: this one goes on with what it has{remedy}");
+        self.note_recovery();
+        for shard in 1..self.identity.shards {
+            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Forgo);
+        }
+        self.forgo_lost_copies();
+    }
+
+    /// On shard 0: the metadata has a leader. Partitions may have lost their majorities all the same.
+    fn poll_lost_partitions(&mut self, accepted: Acceptance) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let due = *cluster.loss_due.get_or_insert(cluster.now + SETTLES_WITHIN);
+        if cluster.now < due || !cluster.leaders.are_current() {
+            return;
+        }
+        // What is lost later on, nobody has accepted.
+        cluster.accepts_loss = None;
+        let (here, leaders) = (self.identity.node, &cluster.leaders);
+        let is_orphan = |id: PartitionId| {
+            leaders.of(id).is_none() && self.catalog.is_replicated(id) && self.catalog.has_copy(here, id)
+        };
+        let lacks_leader = self.catalog.topics().flat_map(|topic| topic.partition_ids()).any(is_orphan);
+        if !lacks_leader && accepted == Acceptance::Command {
+            return;
+        }
+        if !lacks_leader {
+            return warn!(
+                "--accept-loss changes nothing: all partitions of this node have a leader; leave it out at the next start, or this node \
+                 accepts a loss that nobody has looked at"
+            );
+        }
+        warn!("{}, and partitions of this node have no leader{}", accepted.words(), accepted.remedy());
+        self.note_recovery();
+        for shard in 1..self.identity.shards {
+            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Inherit);
+        }
+        self.inherit_partitions();
+    }
+
+    /// Partitions of this shard without a leader go on with the copies that are left, if most disks with one are lost. People are told what
+    /// becomes of each.
+    pub(crate) fn inherit_partitions(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let mut told: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
+        let here: Vec<PartitionId> =
+            self.store.partitions().filter(|log| log.is_replicated()).map(Partition::id).collect();
+        for id in here {
+            let Some(topic) = self.catalog.topic_of(id).filter(|_| cluster.leaders.of(id).is_none()) else {
+                continue;
+            };
+            let heirs = self.catalog.present_copies(id);
+            cluster.replicas.resign_without(cluster.now, id, |voter| !heirs.contains(voter), &mut self.store);
+            let nodes = heirs.iter().map(|heir| &heir.node);
+            let away = nodes.filter(|node| **node != cluster.me.node && !cluster.replicas.is_heard(**node));
+            let away: Vec<NodeId> = away.copied().collect();
+            let outcome = if let [node] = away[..] {
+                format!(
+                    "nothing is given up, because node {node} may come back with its records: start it, with an empty data directory if \
+                     its disk is lost, and then run `cluster recover`"
+                )
+            } else if !away.is_empty() {
+                format!(
+                    "nothing is given up, because {} may come back with their records: start them, those whose disks are lost with \
+                     empty data directories, and then run `cluster recover`",
+                    named(&away)
+                )
+            } else if cluster.replicas.inherit(cluster.now, id, Voters(heirs), &self.store) {
+                "most disks with a copy are lost; the copy here goes on, unless another node has more, which this log names then; if \
+                 there is still no leader after a minute, run `cluster recover`"
+                    .to_owned()
+            } else {
+                "nothing is given up, because most copies that vote are there".to_owned()
+            };
+            told.entry((topic.name.as_str(), outcome)).or_default().push(id.index.to_string());
+        }
+        for ((topic, outcome), partitions) in told {
+            warn!("topic {topic}, partitions without a leader: {}: {outcome}", partitions.join(", "));
+        }
+    }
+
+    /// Copies here that --accept-loss was to let go on, and do not, because another node has more: people are told which.
+    pub(super) fn tell_ahead(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let mut ahead: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
+        while let Some((id, node)) = cluster.replicas.poll_ahead() {
+            ahead.entry(node).or_default().push(self.catalog.name_of(id));
+        }
+        for (node, names) in ahead {
+            warn!(
+                "node {node} has more of {} than this one, which therefore does not go on with what it has; if there is still no leader \
+                 after a minute, run `cluster recover`",
+                names.join(", ")
+            );
+        }
+    }
+
+    /// Of all copies that this node knows of, only its own are left.
+    pub(crate) fn forgo_lost_copies(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let me = cluster.me;
+        let voters = self.store.partitions().filter_map(Partition::voters).flat_map(|voters| &voters.0);
+        let first = self.store.partitions().flat_map(|partition| self.catalog.first_voters(partition.id()).0);
+        let known = voters.chain(self.catalog.members()).copied().chain(first);
+        let own = self.store.partitions().filter_map(|partition| cluster.replicas.copy_here(partition.id()));
+        let own: BTreeSet<ReplicaId> = own.chain([me]).collect();
+        let lost = known.filter(|copy| !own.contains(copy)).collect();
+        cluster.replicas.forgo(cluster.now, lost, &mut self.store);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::replica::LeaderChange;
+    use ringmain_shard::replica::message::{Body, Message};
+    use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
+    use ringmain_wire::peer::Standing;
+
+    use super::*;
+    use crate::cluster::Cluster;
+    use crate::host::mail::Mail;
+    use crate::host::testing::{TestNode, config};
+    use crate::peer::{Introduction, Links, Peer, PeerAddress};
+
+    fn copy(node: u32, copy: u64) -> ReplicaId {
+        ReplicaId { node: NodeId(node), copy }
+    }
+
+    /// As the cluster knows them.
+    fn members() -> Vec<ReplicaId> {
+        vec![copy(1, 0), copy(2, 5), copy(3, 5)]
+    }
+
+    fn founded() -> Change {
+        Change::Members { cluster: [1; 16], founder: NodeId(1), members: members() }
+    }
+
+    fn this() -> Introduction {
+        Introduction { node: NodeId(1), ..Introduction::default() }
+    }
+
+    /// Another node has said that its disk is new, and whether it is in a cluster all the same.
+    fn hear(host: &mut ShardHost, node: u32, is_member: bool) {
+        let standing = Standing {
+            cluster: is_member.then_some([1; 16]),
+            nodes: [1, 2, 3].map(NodeId).to_vec(),
+            copy: 7,
+            has_data: is_member,
+        };
+        let founding = host.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()).unwrap();
+        founding.heard.insert(NodeId(node), standing);
+    }
+
+    /// Whether a node whose peers have new disks leads its cluster in the end, and lets them in. They may have stopped since they said
+    /// so.
+    fn goes_on(accepts_loss: bool, has_other_member: bool, are_there: bool) -> bool {
+        let mut node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this(), [2, 3].into_iter().map(NodeId), 1);
+            // What it has to say to them is lost.
+            let host = host.linked(Links::new(this(), Vec::new()));
+            ShardHost { cluster: Some(cluster), ..host }.with_loss_accepted(accepts_loss)
+        });
+        node.apply(&founded());
+        let host = node.shard_mut(0);
+        host.store.create_replica(PartitionId::METADATA);
+        let cluster = host.cluster.as_mut().unwrap();
+        let (now, me) = (cluster.now, cluster.me);
+        cluster.replicas.add(now, &host.store, PartitionId::METADATA, me, Voters(members()));
+        hear(host, 2, false);
+        hear(host, 3, has_other_member);
+        if are_there {
+            let replicas = &mut host.cluster.as_mut().unwrap().replicas;
+            for node in [2, 3].map(NodeId) {
+                replicas.handle_heard(now, Peer { node, shard: ShardId(0) });
+            }
+        }
+        node.pass(Duration::from_secs(10));
+        node.shard(0).catalog().members().contains(&copy(2, 7))
+    }
+
+    #[test]
+    fn the_last_node_goes_on_alone_only_where_people_accept_that_and_nobody_else_has_anything() {
+        assert!(goes_on(true, false, true));
+        assert!(!goes_on(false, false, true));
+        assert!(!goes_on(true, true, true));
+        assert!(!goes_on(true, false, false), "they may come back on the disks that they had");
+    }
+
+    /// Whether a partition with copies on the nodes 1 and 2 is led by node 1 in the end, where the metadata has a leader and node 2 has had
+    /// its disk replaced, perhaps. The new one would vote for node 1.
+    fn partition_goes_on(accepts_loss: bool, is_replaced: bool, is_there: bool) -> bool {
+        let mut node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this(), [NodeId(2)].into_iter(), 1);
+            let host = host.linked(Links::new(this(), Vec::new()));
+            ShardHost { cluster: Some(cluster), ..host }.with_loss_accepted(accepts_loss)
+        });
+        let members = |disk| Change::Members {
+            cluster: [1; 16],
+            founder: NodeId(1),
+            members: vec![copy(1, 0), copy(2, disk)],
+        };
+        node.apply(&members(5));
+        let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        node.apply(&Change::CreateTopic {
+            id: id.topic,
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 2,
+            configs: Vec::new(),
+        });
+        if is_replaced {
+            node.apply(&members(7));
+        }
+        let controller =
+            LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(4), leader: Some(NodeId(2)) };
+        node.shard_mut(0).note_leaders(&[controller]);
+        node.shard_mut(0).note_current();
+        for _ in 0..100 {
+            let (now, host) = (node.now.mono, node.shard_mut(0));
+            let replicas = &mut host.cluster.as_mut().unwrap().replicas;
+            let peer = Peer { node: NodeId(2), shard: ShardId(0) };
+            if is_there {
+                replicas.handle_heard(now, peer);
+            }
+            let known = replicas.epoch(id).unwrap();
+            for (epoch, is_real) in [(LeaderEpoch(known.get() + 1), false), (known, true)] {
+                let body = Body::Voted { granted: true, is_real };
+                let message = Message { partition: id, epoch, from: copy(2, 7), body };
+                replicas.handle_message::<Mail>(now, peer, message, &mut host.store, &mut Vec::new());
+            }
+            node.pass(Duration::from_millis(100));
+        }
+        node.shard(0).cluster.as_ref().unwrap().replicas.leads(id)
+    }
+
+    #[test]
+    fn a_partition_whose_majority_is_lost_goes_on_although_the_cluster_has_one() {
+        assert!(partition_goes_on(true, true, true));
+        assert!(!partition_goes_on(false, true, true));
+        assert!(!partition_goes_on(true, false, true), "its voters are all there");
+        assert!(!partition_goes_on(true, true, false), "node 2 may come back with what it has");
+    }
+
+    #[test]
+    fn people_are_told_whose_disks_are_new_and_what_they_can_do() {
+        let peer = |node| PeerAddress { node: NodeId(node), host: "broker".to_owned(), port: 1 };
+        let links = Links::new(this(), vec![peer(2), peer(3)]);
+        let mut host = ShardHost::new(config(ShardId(0), 1)).linked(links);
+        host.catalog.apply(&founded());
+        let problems = |host: &ShardHost| host.describe_cluster().problems.join("\n");
+        let told = problems(&host);
+        assert!(told.contains("no quorum: 1 of 3 nodes can be reached, "), "{told}");
+        assert!(told.contains(" until 1 of the nodes 2, 3 can be reached again"), "{told}");
+        hear(&mut host, 2, false);
+        let told = problems(&host);
+        assert!(told.contains(", and the disk of node 2 is new; "), "{told}");
+        hear(&mut host, 3, false);
+        let told = problems(&host);
+        assert!(
+            told.contains("the disks of the nodes 2, 3 are new") && told.contains("cluster recover"),
+            "{told}"
+        );
+        let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this(), vec![peer(2)]));
+        let members = vec![copy(1, 0), copy(2, 5)];
+        host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        let told = problems(&host);
+        assert!(told.contains(" until node 2 can be reached again"), "{told}");
+    }
+}

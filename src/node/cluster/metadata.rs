@@ -1,0 +1,325 @@
+//! The metadata of the cluster on every node: what its log has committed is applied in its order.
+
+use ringmain_metadata::catalog::Change;
+use ringmain_metadata::controller::{Decision, Origin};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Partition;
+use ringmain_shard::store::ProduceOutcome;
+use ringmain_shard::time::Mono;
+use ringmain_wal::state::Voters;
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
+use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
+use tracing::warn;
+
+use super::Cluster;
+use super::grants::is_revocation;
+use super::lease::LEASE;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::metadata::post::MetadataPost;
+
+/// Changes are small and never compressed.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
+
+/// A decision of another node's controller.
+#[derive(Debug)]
+pub(super) struct Decided {
+    pub(super) origin: Origin,
+    pub(super) decision: Decision,
+    /// Told when so much of the metadata is applied here.
+    pub(super) metadata: Offset,
+    /// Not later than that.
+    pub(super) due: Mono,
+}
+
+impl ShardHost {
+    /// Takes up the copies that this node had when it stopped.
+    pub(super) fn begin_copies(&mut self) {
+        let is_first = self.identity.shard == ShardId(0);
+        let log = self.store.partition(PartitionId::METADATA);
+        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.lease.starts_valid) {
+            cluster.lease.extend(cluster.now + LEASE);
+        }
+        if let Some(cluster) = &mut self.cluster
+            && is_first
+            && let Some(log) = log
+        {
+            (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
+            // Any change that was applied at the start may be a revocation.
+            cluster.grants.revoked = cluster.applied;
+            if log.is_replicated() {
+                let id = PartitionId::METADATA;
+                // Who founded the cluster and stopped before its log says who votes is still the only one who does.
+                let founds = log.voters().is_none() && log.vote().candidate == Some(self.identity.node);
+                let initial = if founds { Voters(vec![cluster.me]) } else { Voters::default() };
+                cluster.replicas.add(cluster.now, &self.store, id, cluster.me, initial);
+            }
+        }
+        self.share_throttle();
+        let topics: Vec<_> = self.catalog.topics().map(|topic| topic.id).collect();
+        for topic in topics {
+            let partitions = self.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
+            partitions.collect::<Vec<_>>().into_iter().for_each(|id| self.take_up(id));
+            self.set_limits(topic);
+        }
+        self.want_members();
+        self.ask_for_level();
+        // No peer is connected yet, so there is nothing to close.
+        self.guard_peer_port(self.login_desk.logins.demand, &mut Effects::new());
+    }
+
+    /// A partition exists: this shard has a copy of it, the only one, or none.
+    pub(crate) fn take_up(&mut self, id: PartitionId) {
+        if self.owner(id) != self.identity.shard {
+            return;
+        }
+        if self.catalog.placed(id).is_some() {
+            return self.take_up_moved(id);
+        }
+        let copies = self.catalog.copies(id);
+        let is_here = copies.contains(&self.identity.node);
+        let is_new = self.store.partition(id).is_none();
+        if copies.is_empty() || is_here && copies.len() == 1 {
+            self.store.create(id);
+        } else {
+            let Some(cluster) = self.cluster.as_mut().filter(|_| is_here) else { return };
+            self.store.create_replica(id);
+            cluster.replicas.add(cluster.now, &self.store, id, cluster.me, self.catalog.first_voters(id));
+            self.want_copies(id);
+        }
+        if is_new && is_here {
+            // A start that finds an older log damaged would else take it for one that has lost all it had: the epoch in which a
+            // cluster creates something is no generation of this node.
+            self.store.log_committed(id);
+        }
+    }
+
+    /// Topics from before the cluster was founded have their one copy on its founder. A node that learns of a topic before it
+    /// learns that has opened its partitions, which are empty and in the way of reading them there.
+    pub(crate) fn leave_to_founder(&mut self, effects: &mut Effects<Mail>) {
+        let ids = self.store.partitions().map(Partition::id);
+        let ids = ids.filter(|&id| {
+            !self.catalog.has_copy(self.identity.node, id) && self.catalog.placed(id).is_none()
+        });
+        for id in ids.collect::<Vec<_>>() {
+            self.store.remove(id, effects);
+        }
+    }
+
+    /// The copies that are wanted follow the members: one whose disk was replaced has another.
+    pub(crate) fn want_members(&mut self) {
+        let here = self.store.partitions().filter(|partition| partition.is_replicated()).map(Partition::id);
+        here.collect::<Vec<_>>().into_iter().for_each(|id| self.want_copies(id));
+        if let (Some(links), Some(id)) = (&mut self.links, self.catalog.cluster()) {
+            links.set_cluster(id);
+        }
+    }
+
+    /// Tells the copy of a partition on this shard which others there are to be.
+    pub(super) fn want_copies(&mut self, id: PartitionId) {
+        if let Some(cluster) = &mut self.cluster {
+            let (wanted, mandate) = (Voters(self.catalog.wanted_copies(id)), self.catalog.mandate(id));
+            cluster.replicas.want_by(cluster.now, id, wanted, mandate, &self.store);
+        }
+    }
+
+    /// Nodes of an older version pass over changes of settings of groups. They would give groups other times, and as controllers write down
+    /// all settings without those: so the log gets all of them behind such a change.
+    pub(super) fn log_group_settings(&mut self) {
+        let log = self.store.partition(PartitionId::METADATA);
+        // What is not applied yet may change them.
+        let is_current = |cluster: &Cluster| log.is_some_and(|log| log.end() == cluster.applied);
+        let leads = |cluster: &Cluster| cluster.replicas.leads(PartitionId::METADATA);
+        if self.cluster.as_ref().is_some_and(|cluster| leads(cluster) && is_current(cluster))
+            && let Some(change) = self.catalog.group_settings()
+        {
+            self.log_unasked(&change);
+        }
+    }
+
+    /// Puts a change that nobody has asked for into the metadata log. It is applied like any other when it is committed.
+    pub(super) fn log_unasked(&mut self, change: &Change) {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);
+        let batch = builder.finish().expect("a change is small");
+        let header = BatchHeader::parse(&batch).expect("the builder's own output parses");
+        let outcome = self.store.produce(PartitionId::METADATA, &header, &batch, None, None);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.is_changing = outcome == ProduceOutcome::Waiting;
+        }
+    }
+
+    /// On shard 0: applies what is committed and not applied yet, below `upto`.
+    pub(crate) fn apply_metadata(&mut self, upto: Offset, effects: &mut Effects<Mail>) {
+        let Some(log) = self.store.partition(PartitionId::METADATA).filter(|log| log.is_replicated()) else {
+            return;
+        };
+        let Some(cluster) = &mut self.cluster else { return };
+        let upto = upto.min(log.high_watermark());
+        if cluster.applied >= upto {
+            return;
+        }
+        let batches = log.tail().from(cluster.applied).take_while(|batch| batch.next_offset <= upto);
+        let (mut changes, mut applied) = (Vec::new(), cluster.applied);
+        for batch in batches {
+            applied = batch.next_offset;
+            let Ok(mut records) = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX) else { continue };
+            while let Some(Ok(record)) = records.next() {
+                match Change::decode(record.value.unwrap_or_default()) {
+                    Ok(change) => {
+                        if is_revocation(&change) {
+                            cluster.grants.inherit(applied, cluster.now);
+                        }
+                        changes.push((record.timestamp, change));
+                    }
+                    Err(error) => warn!(
+                        "skipped {error} in the metadata log: this node may lack topics or settings; run the release of the other nodes \
+                         on it"
+                    ),
+                }
+            }
+        }
+        cluster.applied = applied;
+        cluster.is_changing = false;
+        changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
+        for shard in (1..self.identity.shards).filter(|_| !changes.is_empty()) {
+            let line = MetadataPost::Follow { changes: changes.clone() };
+            self.peers.metadata_post.push(ShardId(shard), line);
+        }
+        self.poll_metadata_post(effects);
+        self.tell_decided(effects);
+    }
+
+    /// On shard 0: lets all shards know when what was decided before the controller was heard is applied. They read it behind that.
+    pub(super) fn poll_current(&mut self) {
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.leaders.are_current()) else {
+            return;
+        };
+        if cluster.leaders.of(PartitionId::METADATA).is_none() {
+            return;
+        }
+        let decided = cluster.replicas.committed_by_leader(PartitionId::METADATA, &self.store);
+        if decided.is_none_or(|decided| cluster.applied < decided) {
+            return;
+        }
+        self.note_current();
+        for shard in 1..self.identity.shards {
+            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Current);
+        }
+    }
+
+    /// Tells what another node's controller decided, as far as its metadata is here.
+    pub(super) fn tell_decided(&mut self, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let applied = cluster.applied;
+        let due: Vec<Decided> =
+            cluster.decided.extract_if(.., |decided| decided.metadata <= applied).collect();
+        for Decided { origin, decision, .. } in due {
+            self.tell_decision(origin, decision, effects);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_access::internal_topics::OFFSETS_TOPIC;
+    use ringmain_metadata::level::Level;
+    use ringmain_shard::reason::Reason;
+    use ringmain_shard::replica::message::Entry;
+    use ringmain_shard::replica::position::Position;
+    use ringmain_wal::state::ReplicaId;
+    use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+    use ringmain_wire::native::messages::ConfigEntry;
+
+    use super::*;
+    use crate::cluster::testing::{follower, hear, orders_entry};
+    use crate::host::testing::TestNode;
+    use crate::peer::{Introduction, Links};
+
+    #[test]
+    fn no_shard_says_that_a_topic_is_missing_before_it_knows_what_was_decided_while_its_node_was_away() {
+        let (mut node, voters) = follower();
+        let entries = vec![
+            Entry::EpochStart { epoch: LeaderEpoch(4), voters },
+            orders_entry(),
+            Entry::EpochStart { epoch: LeaderEpoch(5), voters: Voters::default() },
+        ];
+        // Whether the topic is known, and what is said of one that is not.
+        let told = |node: &TestNode| {
+            [0, 1].map(|shard| {
+                let host = node.shard(shard);
+                let controller = host.cluster.as_ref().unwrap().leaders.of(PartitionId::METADATA);
+                (controller, host.catalog().by_name("orders").is_some(), host.why_unknown())
+            })
+        };
+        // All nodes were without power, and the new controller does not know yet that the topic was committed.
+        hear(&mut node, 5, Position::default(), entries, Offset::ZERO);
+        assert_eq!(told(&node), [(Some(NodeId(2)), false, Reason::NotLeader); 2]);
+        // Nor does its node count as whole: it may be to have copies of which it knows nothing.
+        let catching_up = |node: &TestNode| [0, 1].map(|shard| node.shard(shard).catching_up());
+        assert_eq!(catching_up(&node), [1; 2]);
+        let end = Position { epoch: LeaderEpoch(5), offset: Offset(1) };
+        hear(&mut node, 5, end, Vec::new(), Offset(1));
+        assert_eq!(told(&node), [(Some(NodeId(2)), true, Reason::UnknownTopicOrPartition); 2]);
+        assert_eq!(catching_up(&node), [0; 2]);
+    }
+
+    #[test]
+    fn older_nodes_get_all_settings_of_groups_behind_a_change_of_one() {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let mut node = TestNode::new(1, |host| host.linked(Links::new(this.clone(), Vec::new())));
+        // Alone, it founds a cluster of one.
+        node.pass(Duration::from_secs(1));
+        assert!(node.shard(0).catalog().cluster().is_some());
+        let setting = |value: &str| {
+            vec![ConfigEntry { key: "consumer.session.timeout.ms:a".to_owned(), value: value.to_owned() }]
+        };
+        let id = TopicId([1; 16]);
+        node.apply(&Change::CreateTopic {
+            id,
+            name: OFFSETS_TOPIC.to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: setting("50000"),
+        });
+        let end =
+            |node: &TestNode| node.shard(0).store().partition(PartitionId::METADATA).map(Partition::end);
+        let before = end(&node);
+        node.shard_mut(0).log_group_settings();
+        assert_eq!(end(&node), before, "every version reads what it was created with");
+        node.apply(&Change::AlterGroups { configs: setting("60000"), level: Level::FIRST });
+        let all = Change::AlterTopic { id, configs: setting("60000") };
+        assert_eq!(node.shard(0).catalog().group_settings(), Some(all));
+        for _ in 0..2 {
+            node.shard_mut(0).log_group_settings();
+            node.pass(Duration::from_secs(1));
+            assert_eq!(end(&node), before.map(|before| before.plus(1)), "once is enough");
+        }
+        assert_eq!(node.shard(0).catalog().group_settings(), None);
+    }
+
+    #[test]
+    fn the_log_says_of_a_new_partition_that_it_is_there_and_empty() {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let mut node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+            ShardHost { cluster: Some(cluster), ..host }
+        });
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+        node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        for copies in [1, 2] {
+            let id = TopicId([copies; 16]);
+            node.apply(&Change::CreateTopic {
+                id,
+                name: format!("topic-{copies}"),
+                partitions: 1,
+                replication_factor: copies.into(),
+                configs: Vec::new(),
+            });
+            let partition = node.shard(0).store().partition(PartitionId::new(id, PartitionIndex(0)));
+            assert!(partition.is_some_and(|partition| partition.state_place().is_some()), "{copies} copies");
+        }
+    }
+}

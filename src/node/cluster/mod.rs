@@ -1,0 +1,390 @@
+//! A node among others: its copies of partitions, what it asks other nodes, and how all of them come to be one cluster.
+//!
+//! Logic without IO. Each shard has its own part: the copies of its partitions talk to those of the same partitions on other
+//! nodes, over the shard's own [links](crate::peer). Shard 0 also has the metadata, which is a replicated partition like any other;
+//! its leader is the controller.
+//!
+//! Reading order: this file (turns), `copies` (what they say, as frames), `founding`, `metadata` (what is decided, on every node),
+//! `remote` (what other nodes were asked), `relay` (through another shard),
+//! `forwarding` (requests for partitions that another node leads), `echoes` (whether that one hears them), `distant` (records that have
+//! no copy here), `watermarks` (readers at the end of a copy), `clients` (those that go there themselves), `listing` (those that ask for
+//! all topics), `lease` and `grants` (whether the metadata here is current), `knowledge` and `fence` (what is served while it is not),
+//! `auth` (the login mode of the cluster), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
+//! (what people are told), `room` (what producers are told of full disks), `loss` (most disks are lost), `returned` (one that its cluster has gone
+//! on without), `set_back` (one that is an older copy), `certainty` (answers that only a leader may give),
+//! `growth` (nodes that come and go, partitions that move).
+
+mod auth;
+pub(crate) mod certainty;
+mod clients;
+mod copies;
+mod distant;
+pub(crate) mod drivers;
+mod echoes;
+pub(crate) mod fence;
+mod forwarding;
+mod founding;
+mod grants;
+pub(crate) mod growth;
+pub(crate) mod health;
+mod heat;
+mod held;
+mod inquiry;
+pub(crate) mod knowledge;
+mod leaders;
+pub(crate) mod lease;
+mod listing;
+mod loss;
+mod metadata;
+mod reasons;
+pub(crate) mod relay;
+pub(crate) mod remote;
+mod returned;
+pub(crate) mod rollout;
+mod room;
+pub(crate) mod set_back;
+#[cfg(test)]
+pub(crate) mod testing;
+mod watermarks;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ringmain_metadata::placement;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_shard::replica::message::Message;
+use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
+use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
+
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
+use clients::Announcements;
+pub(crate) use distant::RemoteReads;
+use echoes::Echoes;
+use forwarding::Forwarded;
+use founding::Founding;
+use health::Watch;
+pub(crate) use leaders::Leaders;
+pub(crate) use loss::Acceptance;
+use remote::RemoteRequests;
+use set_back::{Memory, Past};
+use watermarks::Watermarks;
+
+/// One shard's part in the cluster.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    /// What copies on this node's disk are called.
+    me: ReplicaId,
+    pub(crate) replicas: Replicas,
+    /// Frames that a connection had no room for yet.
+    backlog: BTreeMap<Peer, VecDeque<Message>>,
+    pub(crate) leaders: Leaders,
+    /// What other nodes were asked and have not answered.
+    pub(crate) remote: RemoteRequests,
+    forwarded: Forwarded,
+    echoes: Echoes,
+    pub(crate) distant: RemoteReads,
+    watermarks: Watermarks,
+    watch: Watch,
+    announcements: Announcements,
+    pub(crate) lease: lease::Lease,
+    grants: grants::Grants,
+    peer_modes: auth::PeerModes,
+    /// Since when this shard expects to have current metadata in a moment.
+    behind_since: Option<Mono>,
+    /// Kafka clients that wait until all topics are known here, and until when.
+    listings: BTreeMap<ConnectionId, Mono>,
+    /// The same for those who ask for topics by name.
+    namings: BTreeMap<ConnectionId, Mono>,
+    /// When to look how far the copies of compacted partitions are.
+    held_due: Mono,
+    /// On shard 0: what it knows of the others.
+    founding: Option<Founding>,
+    /// On shard 0: how far their disks have come.
+    memory: Option<Memory>,
+    /// How far this node's disk has come, and who knows better.
+    pub(crate) past: Past,
+    /// People accept that disks are lost for good, if they are now.
+    pub(crate) accepts_loss: Option<Acceptance>,
+    /// The cluster has gone on without what this node has.
+    is_given_up: bool,
+    /// Partitions with a copy here that would lose records to its leader, and the node of that one, as long as it is not known whether the
+    /// cluster has gone on without what this node has. None as soon as this start has heard a controller and all that was decided before.
+    held_back: Option<BTreeMap<PartitionId, NodeId>>,
+    /// On shard 0: when to look which partitions have no leader because of that. None before the metadata has one.
+    loss_due: Option<Mono>,
+    /// On shard 0: the metadata below is applied.
+    applied: Offset,
+    /// On shard 0: the log says of the metadata below that it is committed.
+    logged: Offset,
+    /// A change that nobody has asked for is in the metadata log and not applied yet.
+    is_changing: bool,
+    /// Decisions of another node's controller that wait for their metadata.
+    decided: Vec<metadata::Decided>,
+    now: Mono,
+    has_begun: bool,
+    beaten: Option<Mono>,
+}
+
+impl Cluster {
+    /// Of a shard that says `this` of itself, among `peers`.
+    pub(crate) fn new(this: &Introduction, peers: impl Iterator<Item = NodeId>, seed: u64) -> Self {
+        let me = ReplicaId { node: this.node, copy: copy_of(this.disk) };
+        // One that was admitted knows its cluster from the start.
+        let founding =
+            (this.shard == ShardId(0)).then(|| Founding::new(me, peers).admitted(this.cluster.is_some()));
+        Self {
+            me,
+            replicas: Replicas::new(this.node, seed ^ u64::from(this.shard.get()) << 48),
+            backlog: BTreeMap::new(),
+            leaders: Leaders::default(),
+            remote: RemoteRequests::new(seed, this.shard),
+            forwarded: Forwarded::default(),
+            echoes: Echoes::default(),
+            distant: RemoteReads::default(),
+            watermarks: Watermarks::default(),
+            watch: Watch::default(),
+            announcements: Announcements::default(),
+            lease: lease::Lease::default(),
+            grants: grants::Grants::default(),
+            peer_modes: auth::PeerModes::default(),
+            behind_since: None,
+            listings: BTreeMap::new(),
+            namings: BTreeMap::new(),
+            held_due: Mono::default(),
+            founding,
+            memory: (this.shard == ShardId(0)).then(Memory::default),
+            past: Past::new(this, seed),
+            accepts_loss: None,
+            is_given_up: false,
+            held_back: Some(BTreeMap::new()),
+            loss_due: None,
+            applied: Offset::ZERO,
+            logged: Offset::ZERO,
+            is_changing: false,
+            decided: Vec::new(),
+            now: Mono::default(),
+            has_begun: false,
+            beaten: None,
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let beat = self.beaten.map_or(Mono::default(), |beaten| beaten + HEARTBEAT_EVERY);
+        let deadlines = [
+            Some(beat),
+            self.replicas.deadline(),
+            self.remote.deadline(),
+            self.forwarded.deadline(),
+            self.distant.deadline(),
+            self.watch.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Whether no other node has to answer by `latest`, nobody waits for a controller, and no records of other nodes are kept for too long.
+    fn has_nothing_due(&self, now: Mono, latest: Mono) -> bool {
+        self.remote.deadline().is_none_or(|due| due > latest)
+            && self.forwarded.deadline().is_none()
+            && self.decided.is_empty()
+            && self.distant.deadline().is_none_or(|due| due > now)
+    }
+}
+
+impl ShardHost {
+    /// Another node says something.
+    pub(crate) fn handle_peer_frame(&mut self, now: Now, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+        let from = frame.from.peer;
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.now = now.mono;
+        cluster.replicas.handle_heard(now.mono, from);
+        if frame.kind.is_answer() {
+            cluster.echoes.handle_answer(from);
+        }
+        match frame.kind {
+            Kind::Copies => self.handle_copies(now.mono, from, frame, effects),
+            Kind::Standing => self.handle_standing(from, frame),
+            Kind::Produce => self.handle_produce_on(now, from, frame, effects),
+            Kind::Produced => self.handle_produced_on(now.mono, frame, effects),
+            Kind::Decide => self.handle_decide(from, frame),
+            Kind::Decided => self.handle_decided_on(frame, effects),
+            Kind::Find => self.handle_find_on(from, frame, effects),
+            Kind::Found => self.handle_found_on(frame, effects),
+            Kind::Read => self.handle_read_on(now, from, frame, effects),
+            Kind::Records => self.handle_records_on(frame, effects),
+            Kind::AskReplicas => self.handle_replicas_asked(from, frame),
+            Kind::Replicas => self.handle_replicas_report(frame),
+            Kind::AskHeat => self.handle_heat_asked(from, frame),
+            Kind::HeatTold => self.handle_heat_report(frame),
+            Kind::PaceTold => self.handle_pace_told(now.mono, from, frame),
+            Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
+            Kind::Clock => self.handle_clock(now, from, frame),
+            Kind::Listens => self.handle_listens(from, Listener::Kafka, frame),
+            Kind::ListensTls => self.handle_listens(from, Listener::KafkaTls, frame),
+            Kind::Leads => self.handle_leads(from, frame),
+            Kind::Held => self.handle_held(from, frame),
+            Kind::ShardPorts => self.handle_shard_ports(from, frame),
+            Kind::AskGroup => self.handle_group_asked(now, from, frame, effects),
+            Kind::GroupAnswered => self.handle_group_answered(frame),
+            Kind::AskTransaction => self.handle_transaction_asked(from, frame),
+            Kind::TransactionAnswered => self.handle_transaction_answered(frame),
+            Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
+            Kind::GivenUp => cluster.replicas.handle_given_up(now.mono, from),
+            Kind::Reached => self.handle_reached(from, frame),
+            Kind::Remembered => self.handle_remembered(from, frame),
+            Kind::RunsOn => self.handle_runs_on(from, frame),
+            Kind::DecideUser => self.handle_decide_user(from, frame),
+            Kind::DecideAcls => self.handle_decide_acls(from, frame),
+            Kind::DecideQuota => self.handle_decide_quota(from, frame),
+            Kind::DecideLayout => self.handle_decide_layout(from, frame),
+            Kind::Site => self.handle_site(from, frame),
+            Kind::Moves => self.handle_moves(now.mono, frame),
+            Kind::GiveWay => self.handle_give_way(frame),
+            Kind::LeaseRequest => self.handle_lease_request(from, frame),
+            Kind::LeaseGrant => self.handle_lease_grant(frame),
+            Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
+            Kind::AcceptLoss => self.handle_loss_accepted(),
+            Kind::Alive
+            | Kind::Hello
+            | Kind::Welcome
+            | Kind::Refusal
+            | Kind::Apply
+            | Kind::Admitted
+            | Kind::Identify
+            | Kind::Identity => {}
+        }
+    }
+
+    /// The way to another node has changed.
+    pub(crate) fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
+        if let LinkEvent::Up { peer, .. } = event {
+            self.tell_remembered(peer);
+            self.take_restarts_back(peer);
+        }
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.lease.handle_link_event(&event);
+        match event {
+            LinkEvent::Up { peer, .. } => {
+                cluster.replicas.handle_heard(now, peer);
+                cluster.replicas.handle_connected(peer);
+                cluster.watch.reports.handle_connected();
+                self.tell_standing(peer);
+                self.tell_announcements(peer);
+                self.tell_driver(peer);
+                self.tell_site(peer);
+                self.report_auth_mode(peer);
+            }
+            LinkEvent::Lost { peer, loss } => {
+                cluster.backlog.remove(&peer);
+                cluster.past.handle_lost(peer.node, loss);
+                // A connection that only ended is made again at once; then it shows whether the process did.
+                if loss != Loss::Closed {
+                    cluster.replicas.handle_lost(now, peer, &mut self.store);
+                }
+                self.give_up_peer(now, peer, effects);
+            }
+        }
+    }
+
+    /// The log may have come further: followers say so, and leaders look what a majority has. False before the copies are taken up.
+    pub(crate) fn look_at_copies(&mut self, now: Mono) -> bool {
+        let Some(cluster) = &mut self.cluster else { return true };
+        if cluster.has_begun {
+            cluster.now = now;
+            cluster.replicas.handle_store(now, &mut self.store);
+        }
+        cluster.has_begun
+    }
+
+    /// Sends what copies on other nodes wait for, ahead of the rest of a turn: batches, if some have left for the log, and answers.
+    pub(crate) fn hurry_copies(&mut self, now: Mono, has_batches: bool, effects: &mut Effects<Mail>) {
+        if let Some(cluster) = self.cluster.as_mut().filter(|_| has_batches) {
+            cluster.replicas.feed_followers(now, &mut self.store, effects);
+        }
+        self.send_copies();
+    }
+
+    /// Takes up the copies that this node had, once: before the first turn where somebody serves, for there may be very many.
+    pub(crate) fn begin_in_cluster(&mut self, now: Mono) {
+        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.has_begun) {
+            (cluster.now, cluster.has_begun) = (now, true);
+            self.begin_copies();
+        }
+    }
+
+    /// What the cluster has to do before the store's turn ends: votes go into its log.
+    pub(crate) fn poll_cluster(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.now = now;
+        self.begin_in_cluster(now);
+        self.poll_founding();
+        self.poll_loss();
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.replicas.handle_store(now, &mut self.store);
+        cluster.replicas.poll_timers(now, &mut self.store);
+        while let Some(peer) = self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent()) {
+            self.give_up_peer(now, peer, effects);
+        }
+        while let Some(id) = self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_refilled()) {
+            let name = self.catalog.name_of(id);
+            tracing::info!("the copy of {name} on this node has been filled again from the others");
+        }
+        self.tell_ahead();
+        self.poll_leaders();
+        // Who waits for a change of this node's controller applies it.
+        self.handle_store(now, effects);
+        self.apply_metadata(Offset(i64::MAX), effects);
+        self.poll_current();
+        self.poll_lease(now, effects);
+        if self.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
+            self.log_group_settings();
+        }
+        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.applied > cluster.logged)
+            && self.store.log_committed(PartitionId::METADATA)
+        {
+            cluster.logged = cluster.applied;
+        }
+        self.look_for_echoes(now, effects);
+        self.poll_forwarded(now, effects);
+        self.poll_held(now);
+    }
+
+    /// The same behind it, when batches have left for the log: followers are sent them while they are written here.
+    pub(crate) fn feed_copies(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.replicas.feed_followers(now, &mut self.store, effects);
+        self.send_copies();
+        self.beat(now);
+    }
+
+    /// Says that this node is there, and what keeps its copies back.
+    fn beat(&mut self, now: Mono) {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        if cluster.beaten.is_some_and(|beaten| now < beaten + HEARTBEAT_EVERY) {
+            return;
+        }
+        cluster.beaten = Some(now);
+        let is_full = self.store.lacks_disk_room();
+        for peer in links.connected() {
+            // One that has no room for it is being sent enough else.
+            let _ = links.send(peer, encode(Kind::Alive, &(), []));
+            if is_full {
+                let _ = links.send(peer, encode(Kind::DiskFull, &(), []));
+            }
+            if cluster.is_given_up {
+                let _ = links.send(peer, encode(Kind::GivenUp, &(), []));
+            }
+        }
+        self.tell_reached();
+    }
+
+    /// The shard of another node that serves a partition there.
+    pub(crate) fn counterpart(&self, node: NodeId, partition: PartitionId) -> Option<Peer> {
+        let shards = self.links.as_ref()?.shards(node)?;
+        Some(Peer { node, shard: placement::owner(partition, shards) })
+    }
+}

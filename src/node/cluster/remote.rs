@@ -1,0 +1,296 @@
+//! What this shard has asked other nodes: one table for requests of all kinds, and one place where those end that are never answered.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_metadata::controller::Origin;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::Ticket;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::transactions::TransactionErrorCode;
+
+use super::distant::Place;
+use super::forwarding::undecided;
+use super::relay::Relayed;
+use crate::groups::WaitingForGroup;
+use crate::host::ShardHost;
+use crate::host::mail::{Mail, RequestNumber, ShardReport};
+use crate::peer::Peer;
+use crate::transactions::Origin as TransactionOrigin;
+
+/// A request to one shard of another node, by what waits for its answer here.
+#[derive(Debug)]
+pub(crate) enum RemoteRequest {
+    /// A batch of so many bytes was sent on; the ticket completes as if this shard's log had taken it.
+    Produce(Ticket, usize),
+    /// An offset is looked for, for the share of a search and the place in it.
+    Find(RequestNumber, usize),
+    /// The controller is to decide.
+    Decide {
+        /// Who asked.
+        origin: Origin,
+        /// Whether asking twice does the same as asking once.
+        is_repeatable: bool,
+    },
+    /// How the replicas of a topic stand, for a client's request.
+    Replicas(RequestNumber),
+    /// What takes most of a shard, for a client's request.
+    Heat(RequestNumber),
+    /// Records that have no copy here.
+    Read(Place),
+    /// Whether more of a partition is committed than the copy here knows. Nobody waits: it is remembered so that it is not asked again.
+    Watermark(PartitionId),
+    /// A client's request about groups.
+    Group(WaitingForGroup),
+    /// Something about a transaction.
+    Transaction(TransactionOrigin),
+    /// One of another shard of this node, which has no connection there.
+    Carried,
+}
+
+/// The lowest bits of a request's number are that of its shard.
+const SHARD_BITS: u32 = u16::BITS;
+
+/// The shard that has made a request.
+pub(super) const fn asker_of(number: u64) -> ShardId {
+    ShardId(number as u16)
+}
+
+/// All that have not ended.
+#[derive(Debug, Default)]
+pub(crate) struct RemoteRequests {
+    last: u64,
+    open: BTreeMap<u64, (Peer, Mono, RemoteRequest)>,
+    due: BTreeSet<(Mono, u64)>,
+    /// Batches that were sent on.
+    produces: usize,
+    /// Their bytes, for each shard that was ever sent some.
+    produced_bytes: BTreeMap<Peer, u64>,
+}
+
+impl RemoteRequests {
+    /// Of the start that `seed` belongs to. Another node may still answer what an earlier start has asked, so each has numbers of
+    /// its own.
+    pub(super) fn new(seed: u64, shard: ShardId) -> Self {
+        Self { last: seed << SHARD_BITS | u64::from(shard.get()), ..Self::default() }
+    }
+
+    /// A number that no other request has.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.last = self.last.wrapping_add(1 << SHARD_BITS);
+        self.last
+    }
+
+    /// `to` was asked under this number, and may take until `due`.
+    pub(crate) fn insert(&mut self, number: u64, to: Peer, due: Mono, request: RemoteRequest) {
+        self.due.insert((due, number));
+        if let RemoteRequest::Produce(_, bytes) = request {
+            self.produces += 1;
+            *self.produced_bytes.entry(to).or_default() += bytes as u64;
+        }
+        self.open.insert(number, (to, due, request));
+    }
+
+    /// What waits for the answer under this number.
+    pub(crate) fn get(&self, number: u64) -> Option<&RemoteRequest> {
+        self.open.get(&number).map(|(.., request)| request)
+    }
+
+    /// The answer to such a request has come under this number: what waited for it. None where another kind did, or nobody any more.
+    pub(crate) fn answer(
+        &mut self,
+        number: u64,
+        is_such: impl Fn(&RemoteRequest) -> bool,
+    ) -> Option<RemoteRequest> {
+        self.get(number).filter(|request| is_such(request))?;
+        self.remove(number)
+    }
+
+    fn remove(&mut self, number: u64) -> Option<RemoteRequest> {
+        let (to, due, request) = self.open.remove(&number)?;
+        self.due.remove(&(due, number));
+        if let RemoteRequest::Produce(_, bytes) = request {
+            self.produces -= 1;
+            self.produced_bytes.entry(to).and_modify(|unanswered| *unanswered -= bytes as u64);
+        }
+        Some(request)
+    }
+
+    /// Takes those out that were to be answered by then.
+    fn take_late(&mut self, latest: Mono) -> Vec<(u64, RemoteRequest)> {
+        let mut late = Vec::new();
+        while let Some(&(_, number)) = self.due.first().filter(|(due, _)| *due <= latest) {
+            late.extend(self.remove(number).map(|request| (number, request)));
+        }
+        late
+    }
+
+    /// Takes those out that are so.
+    fn take(&mut self, is_wanted: impl Fn(Peer, &RemoteRequest) -> bool) -> Vec<(u64, RemoteRequest)> {
+        let wanted = self.open.iter().filter(|(_, (to, _, request))| is_wanted(*to, request));
+        let numbers: Vec<u64> = wanted.map(|(&number, _)| number).collect();
+        numbers.into_iter().filter_map(|number| Some((number, self.remove(number)?))).collect()
+    }
+
+    /// How many batches were sent on and are not answered.
+    pub(super) fn produces(&self) -> usize {
+        self.produces
+    }
+
+    /// The bytes of those that went to `peer`.
+    pub(super) fn unanswered_bytes(&self, peer: Peer) -> u64 {
+        self.produced_bytes.get(&peer).copied().unwrap_or(0)
+    }
+
+    /// When the first of them has taken too long.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        self.due.first().map(|&(due, _)| due)
+    }
+
+    /// The shards that owe answers for which somebody waits.
+    pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
+        let is_awaited = |request: &RemoteRequest| {
+            !matches!(
+                request,
+                RemoteRequest::Watermark(_) | RemoteRequest::Replicas(_) | RemoteRequest::Heat(_)
+            )
+        };
+        self.open.values().filter(move |(.., request)| is_awaited(request)).map(|&(to, ..)| to)
+    }
+}
+
+impl ShardHost {
+    /// The way to a peer is lost: what it was asked may have been done or not.
+    pub(crate) fn give_up_peer(&mut self, now: Mono, peer: Peer, effects: &mut Effects<Mail>) {
+        self.give_up_where(now, |to, _| to == peer, effects);
+    }
+
+    /// Nobody here waits for groups any more.
+    pub(crate) fn give_up_group_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Group(_)), effects);
+    }
+
+    /// Nor for transactions.
+    pub(crate) fn give_up_transaction_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Transaction(_)), effects);
+    }
+
+    fn give_up_where(
+        &mut self,
+        now: Mono,
+        is_over: impl Fn(Peer, &RemoteRequest) -> bool,
+        effects: &mut Effects<Mail>,
+    ) {
+        let over = self.cluster.as_mut().map(|cluster| cluster.remote.take(is_over));
+        for (number, request) in over.into_iter().flatten() {
+            self.give_up_request(now, number, request, effects);
+        }
+    }
+
+    /// Ends what was to be answered by then.
+    pub(super) fn give_up_late(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
+        let late = self.cluster.as_mut().map(|cluster| cluster.remote.take_late(latest));
+        for (number, request) in late.into_iter().flatten() {
+            self.give_up_request(now, number, request, effects);
+        }
+    }
+
+    /// No answer comes: whoever waits is told so, and asks again or elsewhere.
+    fn give_up_request(
+        &mut self,
+        now: Mono,
+        number: u64,
+        request: RemoteRequest,
+        effects: &mut Effects<Mail>,
+    ) {
+        match request {
+            RemoteRequest::Produce(ticket, _) => {
+                self.complete(now, ticket, Err(Reason::NotLeader.into()), effects);
+            }
+            RemoteRequest::Find(share, place) => {
+                self.handle_listed(share, place, Err(Reason::NotLeader), effects);
+            }
+            RemoteRequest::Decide { origin, is_repeatable } => {
+                self.tell_decision(origin, Err(undecided(is_repeatable)), effects);
+            }
+            RemoteRequest::Replicas(request) => {
+                self.handle_report(request, ShardReport::Replicas(Vec::new()));
+            }
+            RemoteRequest::Heat(request) => self.handle_report(request, ShardReport::Heat(None)),
+            RemoteRequest::Read(place) => self.handle_unread(number, place, effects),
+            RemoteRequest::Watermark(partition) => {
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.watermarks.forget(partition, number);
+                }
+            }
+            RemoteRequest::Transaction(origin) => {
+                self.transactions.answer(origin, TransactionErrorCode::NotLeader);
+            }
+            RemoteRequest::Group(waiting) => self.handle_group_unanswered(waiting),
+            RemoteRequest::Carried => self.carry_back(number, Relayed::Unanswered),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{NodeId, ShardId};
+
+    use super::*;
+
+    const PEERS: [Peer; 2] =
+        [Peer { node: NodeId(2), shard: ShardId(0) }, Peer { node: NodeId(3), shard: ShardId(0) }];
+
+    /// Two requests to each of two nodes, in turns; the later a request is made the sooner it is due.
+    fn asked() -> RemoteRequests {
+        let mut requests = RemoteRequests::new(0, ShardId(0));
+        for (to, due) in PEERS.into_iter().cycle().zip([40, 30, 20, 10]) {
+            let number = requests.next_number();
+            requests.insert(number, to, Mono(due), RemoteRequest::Replicas(number));
+        }
+        requests
+    }
+
+    #[test]
+    fn an_answer_ends_a_request_of_its_kind_alone() {
+        let mut requests = asked();
+        let first = 1 << SHARD_BITS;
+        assert!(requests.answer(first, |request| matches!(request, RemoteRequest::Find(..))).is_none());
+        assert!(requests.answer(first, |_| true).is_some() && requests.answer(first, |_| true).is_none());
+        assert_eq!((requests.open.len(), requests.deadline()), (3, Some(Mono(10))));
+    }
+
+    #[test]
+    fn what_takes_too_long_ends_and_so_does_what_a_lost_node_was_asked() {
+        let mut requests = asked();
+        let late = requests.take_late(Mono(20));
+        assert_eq!(late.iter().map(|(number, _)| *number >> SHARD_BITS).collect::<Vec<_>>(), [4, 3]);
+        assert_eq!(requests.take(|to, _| to == PEERS[0]).len(), 1);
+        assert_eq!((requests.open.len(), requests.deadline()), (1, Some(Mono(30))));
+    }
+
+    #[test]
+    fn bytes_that_were_sent_on_count_for_their_shard_however_they_end() {
+        let mut requests = RemoteRequests::new(0, ShardId(0));
+        for (number, to, bytes) in [(1, 0, 100), (2, 0, 20), (3, 0, 3), (4, 1, 7)] {
+            requests.insert(number, PEERS[to], Mono(number), RemoteRequest::Produce(Ticket(number), bytes));
+        }
+        assert_eq!(PEERS.map(|peer| requests.unanswered_bytes(peer)), [123, 7]);
+        requests.take_late(Mono(1));
+        requests.answer(2, |_| true);
+        requests.take(|to, _| to == PEERS[1]);
+        assert_eq!(PEERS.map(|peer| requests.unanswered_bytes(peer)), [3, 0]);
+    }
+
+    #[test]
+    fn no_start_is_answered_what_another_has_asked() {
+        let mut numbers = [7 << 40, 3 << 40, 5 << 40].map(|seed| {
+            let mut requests = RemoteRequests::new(seed, ShardId(9));
+            [requests.next_number(), requests.next_number(), requests.next_number()]
+        });
+        numbers.sort_unstable();
+        assert!(numbers.windows(2).all(|starts| starts[0][2] < starts[1][0]), "{numbers:?}");
+        assert!(numbers.as_flattened().iter().all(|&number| asker_of(number) == ShardId(9)));
+    }
+}

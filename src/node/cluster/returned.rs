@@ -1,0 +1,198 @@
+//! A data directory that its cluster has gone on without, and on which a node is started all the same: nothing of it is served, and nobody
+//! follows or elects anybody with it. What people want of it they can still take from there.
+//!
+//! Shard 0 finds that out by the metadata. The copies of records, on any shard, may hear their leaders before: until it is known, they give
+//! up nothing for them.
+
+use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::partition::Partition;
+use ringmain_shard::replica::message::{Body, Message};
+use ringmain_wire::ids::{PartitionId, ShardId};
+use tracing::error;
+
+use super::{Cluster, Leaders};
+use crate::host::ShardHost;
+use crate::metadata::post::MetadataPost;
+
+/// What people are told.
+const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \
+                        of it is served; stop this node, move that directory away, and start the node with an empty one";
+
+impl ShardHost {
+    /// Whether the cluster has gone on without what this node has.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_given_up)
+    }
+
+    /// The same as people are told.
+    pub(super) fn given_up_problem(&self) -> Option<String> {
+        self.set_back_problem()
+            .or_else(|| self.dismissed_problem())
+            .or_else(|| self.is_given_up().then(|| GIVEN_UP.to_owned()))
+    }
+
+    /// On shard 0: gives up what this node has if the controller's log lacks changes that were committed, and so are applied here. Says
+    /// whether it does.
+    pub(super) fn gives_up_for(&mut self, message: &Message) -> bool {
+        let parts = message.partition == PartitionId::METADATA
+            && self
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| cluster.replicas.would_cut_committed(message, &self.store));
+        if parts {
+            error!("{GIVEN_UP}");
+            for shard in 1..self.identity.shards {
+                self.peers.metadata_post.push(ShardId(shard), MetadataPost::GiveUp);
+            }
+            self.give_up_copies();
+        }
+        parts
+    }
+
+    /// Whether a copy of records passes over what its leader says, because it would lose some for that, and this node has not heard yet
+    /// whether its cluster has gone on without it. When that is known, its leader is asked to say it again.
+    pub(super) fn holds_back(&mut self, message: &Message) -> bool {
+        let Some(Cluster { held_back: Some(held_back), replicas, .. }) = &mut self.cluster else {
+            return false;
+        };
+        let id = message.partition;
+        if id == PartitionId::METADATA || !matches!(message.body, Body::Append(_) | Body::Restart(_)) {
+            return false;
+        }
+        // To what comes behind that, it would say that it lacks what is before, and be sent all of it again at once.
+        let is_held = held_back.contains_key(&id) || replicas.would_lose_records(message, &self.store);
+        if is_held {
+            held_back.insert(id, message.from.node);
+        }
+        is_held
+    }
+
+    /// Nobody is answered from what this shard has. It stays on the disk.
+    pub(crate) fn give_up_copies(&mut self) {
+        // What the copies have learnt of leaders would else be told behind this.
+        self.poll_leaders();
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.is_given_up = true;
+        cluster.backlog.clear();
+        cluster.leaders = Leaders::default();
+        for id in self.store.partitions().map(Partition::id).collect::<Vec<_>>() {
+            cluster.replicas.remove(id);
+            self.store.step_down(id);
+        }
+        self.catalog = Catalog::default();
+        self.groups.note_moved();
+        self.transactions.note_moved();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::reason::Reason;
+    use ringmain_shard::replica::message::{Entry, Restart};
+    use ringmain_shard::replica::position::Position;
+    use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+
+    use super::*;
+    use crate::cluster::testing::{append, follower, hear, orders, orders_entry, tell};
+    use crate::host::testing::TestNode;
+
+    fn at(epoch: i32, offset: i64) -> Position {
+        Position { epoch: LeaderEpoch(epoch), offset: Offset(offset) }
+    }
+
+    /// The node gets a topic with a record on each shard, from a leader whose epoch has begun so.
+    fn write_records(node: &mut TestNode, begun: &Entry) -> [PartitionId; 2] {
+        let topic = TopicId([2; 16]);
+        node.apply(&Change::CreateTopic {
+            id: topic,
+            name: "sales".to_owned(),
+            partitions: 2,
+            replication_factor: 2,
+            configs: Vec::new(),
+        });
+        let partitions = [0, 1].map(|index| PartitionId::new(topic, PartitionIndex(index)));
+        for id in partitions {
+            let record = append(Position::default(), vec![begun.clone(), orders_entry()], Offset::ZERO);
+            tell(node, id, 4, record);
+        }
+        partitions
+    }
+
+    #[test]
+    fn no_records_are_given_up_before_the_metadata_is_known_to_go_on() {
+        let (mut node, voters) = follower();
+        let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
+        let [first, second] = write_records(&mut node, &begun(4));
+        let ends = |node: &TestNode| {
+            [(0, first), (1, second)]
+                .map(|(shard, id)| node.shard(shard).store().partition(id).map(Partition::end))
+        };
+        assert_eq!(ends(&node), [Some(Offset(1)); 2]);
+
+        // Both hear new leaders before the controller is heard: one whose log begins behind theirs, and one that has gone on from before.
+        let beginning = node.shard(0).store().partition(first).unwrap().beginning(Offset(9)).1;
+        let state = Bytes::from(beginning.encode());
+        let restart = Body::Restart(Restart { round: 1, state, replaces: false });
+        let without_it = append(at(4, 0), vec![begun(100_005)], Offset::ZERO);
+        tell(&mut node, first, 100_005, restart.clone());
+        tell(&mut node, second, 100_005, without_it.clone());
+        assert_eq!(ends(&node), [Some(Offset(1)); 2]);
+
+        // The controller has all that this node knows to be decided, so they follow.
+        hear(&mut node, 4, Position::default(), vec![begun(4)], Offset::ZERO);
+        tell(&mut node, first, 100_005, restart);
+        tell(&mut node, second, 100_005, without_it);
+        assert_eq!(ends(&node), [Some(Offset(9)), Some(Offset::ZERO)]);
+    }
+
+    #[test]
+    fn leaders_are_asked_for_what_was_passed_over_as_soon_as_the_metadata_is_known() {
+        let (mut node, voters) = follower();
+        let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
+        let [_, second] = write_records(&mut node, &begun(4));
+        tell(&mut node, second, 5, append(at(4, 0), vec![begun(5)], Offset::ZERO));
+        let host = node.shard_mut(1);
+        host.note_current();
+        let cluster = host.cluster.as_mut().unwrap();
+        let (to, Message { partition, body, .. }) = cluster.replicas.poll_message(&host.store).unwrap();
+        assert_eq!((to, partition), (NodeId(2), second));
+        assert!(matches!(body, Body::AskVote { is_real: false, .. }), "{body:?}");
+        assert!(cluster.replicas.poll_message(&host.store).is_none(), "it has passed over nothing else");
+    }
+
+    #[test]
+    fn a_node_whose_cluster_has_gone_on_without_its_topics_says_so_and_shows_none() {
+        let (mut node, voters) = follower();
+        let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
+        // Whether each shard knows the topic, and what it says of one that it does not know.
+        let told = |node: &TestNode| {
+            [0, 1].map(|shard| {
+                let host = node.shard(shard);
+                (host.catalog().by_name("orders").is_some(), host.why_unknown())
+            })
+        };
+        let is_told = |node: &TestNode| {
+            let problems = node.shard(0).describe_cluster().problems;
+            problems.iter().any(|problem| problem == GIVEN_UP)
+        };
+        hear(&mut node, 4, Position::default(), vec![begun(4), orders_entry()], Offset::ZERO);
+        hear(&mut node, 4, at(4, 1), Vec::new(), Offset(1));
+        assert_eq!(told(&node), [(true, Reason::UnknownTopicOrPartition); 2]);
+
+        // The next controller has the topic, too.
+        hear(&mut node, 5, at(4, 1), vec![begun(5)], Offset(1));
+        assert_eq!((told(&node), is_told(&node)), ([(true, Reason::UnknownTopicOrPartition); 2], false));
+
+        // One that was the last to be left went on from before it.
+        hear(&mut node, 100_005, at(4, 0), vec![begun(100_005)], Offset::ZERO);
+        assert_eq!((told(&node), is_told(&node)), ([(false, Reason::NotLeader); 2], true));
+        let log = node.shard(0).store().partition(PartitionId::METADATA).unwrap();
+        assert_eq!((log.end(), node.shard(0).leaderless()), (Offset(1), 0), "its directory is left alone");
+
+        // Nothing that is decided later brings a part of it back.
+        node.apply(&orders());
+        assert_eq!(told(&node), [(false, Reason::NotLeader); 2]);
+    }
+}

@@ -1,0 +1,87 @@
+//! Whether any one node may be stopped now, which is what `/readyz?in_sync=true` answers.
+//!
+//! A shard knows only the partitions that it has replicas of. So once a second each reports to the first shard of every other node
+//! whether all of them are in sync. A node counts as in sync only while all its shards have said so lately.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_metadata::health::ROLLOUT_PREFIX;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::native::messages::Counter;
+use ringmain_wire::peer::SyncReport;
+
+use crate::host::ShardHost;
+use crate::peer::{Kind, Peer, PeerFrame, encode};
+
+/// A report counts for so long: one may be late, not two.
+const VALID_FOR: Duration = Duration::from_millis(2_500);
+
+/// On shard 0: the shards of other nodes whose last report was good, and when it came.
+#[derive(Debug, Default)]
+pub(super) struct SyncReports(BTreeMap<Peer, Mono>);
+
+impl SyncReports {
+    /// A shard of another node reports.
+    pub(super) fn handle_report(&mut self, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
+        self.0.retain(|peer, at| *peer != from && now.since(*at) < VALID_FOR);
+        if let Ok(SyncReport { is_in_sync: true }) = frame::decode(frame.body) {
+            self.0.insert(from, now);
+        }
+    }
+
+    /// A node has connected anew, perhaps with an empty disk. What any leader has reported was about its former process.
+    pub(super) fn handle_connected(&mut self) {
+        self.0.clear();
+    }
+
+    fn is_in_sync(&self, now: Mono, node: NodeId, shards: u16) -> bool {
+        let reported = |shard| self.0.get(&Peer { node, shard: ShardId(shard) });
+        (0..shards).all(|shard| reported(shard).is_some_and(|at| now.since(*at) < VALID_FOR))
+    }
+}
+
+/// Sends this shard's report to the other nodes.
+pub(super) fn send_report(host: &mut ShardHost) {
+    let report = SyncReport { is_in_sync: is_in_sync(host) };
+    let Some(links) = &mut host.links else { return };
+    for peer in links.connected() {
+        if peer.shard == ShardId(0) && links.version(peer.node) >= Kind::SyncReport.since() {
+            // A report that is lost counts as a bad one.
+            let _ = links.send(peer, encode(Kind::SyncReport, &report, []));
+        }
+    }
+}
+
+/// The counters that name the nodes which a rollout has to wait for: this one if this shard is not in sync, and on shard 0 the others.
+pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
+    let counter = |node| Counter { name: format!("{ROLLOUT_PREFIX}{node}"), value: 1 };
+    let Some((cluster, links)) = host.cluster.as_ref().zip(host.links.as_ref()) else {
+        // A node that runs alone while a cluster looks for it is missing from that cluster.
+        return host.growth.is_claim_told.then(|| counter(host.identity.node)).into_iter().collect();
+    };
+    let others = links.status().filter(|status| {
+        // An older release sends no reports. Its replicas are judged by the leaders and followers that do.
+        let has_reported = links.version(status.node) < Kind::SyncReport.since()
+            || cluster.watch.reports.is_in_sync(cluster.now, status.node, status.shards);
+        host.identity.shard == ShardId(0)
+            && host.catalog.is_member(status.node)
+            && !(host.is_there(status) && has_reported)
+    });
+    let nodes = others.map(|status| status.node).chain((!is_in_sync(host)).then_some(host.identity.node));
+    nodes.map(counter).collect()
+}
+
+/// Whether this shard can take records, its replicas have caught up and vote, and so do those of the partitions that it leads.
+fn is_in_sync(host: &ShardHost) -> bool {
+    host.life.is_serving()
+        && !host.is_given_up()
+        && !host.may_lack_topics()
+        && !host.store.lacks_disk_room()
+        && !host.store.partitions().any(|partition| partition.is_replicated() && partition.is_damaged())
+        && host.leaderless() == 0
+        && host.under_replicated() == 0
+        && host.catching_up() == 0
+}

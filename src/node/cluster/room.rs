@@ -1,0 +1,87 @@
+//! What producers are told where disks have no room for their records: which ones, because another node may be to blame than the one that
+//! answers.
+
+use std::collections::BTreeSet;
+
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::plural::agreeing;
+
+use super::founding::named;
+use crate::data::PartError;
+use crate::host::ShardHost;
+
+impl ShardHost {
+    /// Why a batch that waits for copies on other nodes would wait for their disks. Nothing of it is stored then.
+    pub(crate) fn refuse_where_stuck(&self, partition: PartitionId) -> Option<PartError> {
+        let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_stuck(partition));
+        is_stuck.then(|| self.refuse_without_room())
+    }
+
+    /// Why a batch is refused for which the disk has no room.
+    pub(crate) fn refuse_without_room(&self) -> PartError {
+        let full = self.full_disks();
+        PartError::because(Reason::DiskFull, format!("{full}: records are refused until there is room"))
+    }
+
+    /// Why whoever waited for a batch is told that its time is over.
+    pub(crate) fn why_timed_out(&self) -> PartError {
+        let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.has_stuck());
+        let unless = if self.store.is_log_held_up() {
+            "the broker stops"
+        } else if is_stuck {
+            "another node leads"
+        } else {
+            return PartError::stored_on_too_few_copies();
+        };
+        let full = self.full_disks();
+        let message =
+            format!("{full}: the records will be stored once there is room, unless {unless} before that");
+        PartError::because(Reason::TimedOut, message)
+    }
+
+    /// The disks without room, as far as this shard knows.
+    fn full_disks(&self) -> String {
+        let here = self.store.lacks_disk_room().then_some(self.identity.node);
+        let others = self.cluster.iter().flat_map(|cluster| cluster.replicas.full_disks());
+        let full: BTreeSet<NodeId> = others.chain(here).collect();
+        let full: Vec<NodeId> = full.into_iter().collect();
+        if self.cluster.is_none() || full.is_empty() {
+            return "the disk is full".to_owned();
+        }
+        let (disks, are) = (agreeing(full.len(), "disk", "disks"), agreeing(full.len(), "is", "are"));
+        format!("the {disks} of {} {are} full", named(&full))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::time::Mono;
+    use ringmain_wire::ids::ShardId;
+
+    use super::*;
+    use crate::host::testing::config;
+    use crate::peer::{Introduction, Links, Peer};
+
+    #[test]
+    fn producers_are_told_whose_disks_are_full() {
+        let host = ShardHost::new(config(ShardId(0), 1));
+        let told = |host: &ShardHost| {
+            let PartError { reason, message, .. } = host.refuse_without_room();
+            assert_eq!(reason, Reason::DiskFull);
+            message.unwrap()
+        };
+        assert_eq!(told(&host), "the disk is full: records are refused until there is room");
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let mut host = host.linked(Links::new(this, Vec::new()));
+        let mut say = |node| {
+            let replicas = &mut host.cluster.as_mut().unwrap().replicas;
+            let peer = Peer { node: NodeId(node), shard: ShardId(0) };
+            replicas.handle_heard(Mono(1), peer);
+            replicas.handle_disk_full(Mono(1), peer);
+            told(&host)
+        };
+        assert!(say(2).starts_with("the disk of node 2 is full: "));
+        assert!(say(3).starts_with("the disks of the nodes 2, 3 are full: "));
+    }
+}

@@ -1,0 +1,371 @@
+//! A node on an older copy of its data directory, because its VM was rolled back or a backup restored: it lacks what it has acknowledged
+//! and how it has voted, and would help to lose that on all nodes. So nothing of it is served, as of one that was
+//! [given up](super::returned).
+//!
+//! Every node tells the others all the time how far the logs of its disk have come, and they remember it. To each new connection they say
+//! that first, and tell each other as well, so that one that was away knows it again. The node compares: a later start than its own,
+//! another start with the same number, or a log that had come further than it ends here can only have been on a newer copy. What is
+//! compared is durable, so a crash or a power cut takes nothing of it back.
+//!
+//! No vote and no acknowledgement leaves for a node that has not had its say. A node that has just started tells nobody any before all that
+//! are there have spoken: one of them may have started since, and remember nothing.
+
+use core::cmp::Ordering;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_shard::time::Mono;
+use ringmain_wal::checkpoint::LogExtent;
+use ringmain_wal::group::Generation;
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{DISK_PROGRESS_VERSION, DiskProgress};
+use tracing::error;
+
+use crate::host::ShardHost;
+use crate::metadata::post::MetadataPost;
+use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
+
+/// So long a start waits for what others remember; a host without power never says anything.
+const SAID_WITHIN: Duration = Duration::from_millis(500);
+
+/// What a data directory knows about its earlier starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StartHistory {
+    /// The random id of each start.
+    pub ids: Vec<(Generation, u64)>,
+    /// Where their logs end.
+    pub log_ends: Vec<LogExtent>,
+}
+
+impl From<Vec<LogExtent>> for StartHistory {
+    fn from(log_ends: Vec<LogExtent>) -> Self {
+        Self { ids: Vec::new(), log_ends }
+    }
+}
+
+/// What one shard knows of its own disk, and who has spoken of it.
+#[derive(Debug)]
+pub(crate) struct Past {
+    node: NodeId,
+    disk: [u8; 16],
+    generation: u32,
+    start: u64,
+    shard: ShardId,
+    pub(crate) history: StartHistory,
+    heard: BTreeSet<NodeId>,
+    /// Nodes that are not there.
+    away: BTreeSet<NodeId>,
+    begun: Option<Mono>,
+    has_begun: bool,
+    pub(super) is_set_back: bool,
+}
+
+impl Past {
+    /// Of a shard that says `this` of itself, in a start that no other one is taken for.
+    pub(super) fn new(this: &Introduction, start: u64) -> Self {
+        Self {
+            node: this.node,
+            disk: this.disk,
+            generation: this.generation,
+            start,
+            shard: this.shard,
+            history: StartHistory::default(),
+            heard: BTreeSet::new(),
+            away: BTreeSet::new(),
+            begun: None,
+            has_begun: false,
+            is_set_back: false,
+        }
+    }
+
+    /// A node cannot be reached.
+    pub(super) fn handle_lost(&mut self, node: NodeId, loss: Loss) {
+        if loss != Loss::Closed {
+            self.away.insert(node);
+        }
+    }
+
+    /// Whether copies here may say something to a node.
+    pub(super) fn has_heard(&self, node: NodeId, links: &Links) -> bool {
+        // One of an older version has nothing to say.
+        self.heard.contains(&node) || (1..DISK_PROGRESS_VERSION).contains(&links.version(node))
+    }
+
+    /// Whether they may say anything at all.
+    pub(super) fn may_begin(&mut self, now: Mono, links: &Links) -> bool {
+        if !self.has_begun {
+            let begun = *self.begun.get_or_insert(now);
+            let has_spoken = |node: NodeId| self.away.contains(&node) || self.has_heard(node, links);
+            self.has_begun = now >= begun + SAID_WITHIN || links.others().all(has_spoken);
+        }
+        self.has_begun
+    }
+
+    /// Another node remembers this of the disk, and the log of this shard is durable up to `durable`. Whether it was a newer copy.
+    fn handle_remembered(&mut self, node: NodeId, remembered: &DiskProgress, durable: u64) -> bool {
+        self.heard.insert(node);
+        remembered.disk == self.disk && remembered.generation > 0 && self.is_older_than(remembered, durable)
+    }
+
+    fn is_older_than(&self, remembered: &DiskProgress, durable: u64) -> bool {
+        let generation = Generation(remembered.generation);
+        let is_further = |&(shard, last): &(ShardId, u64)| match remembered.generation.cmp(&self.generation) {
+            Ordering::Less => self
+                .history
+                .log_ends
+                .iter()
+                .any(|end| (end.generation, end.log.0) == (generation, shard.get()) && end.last.0 < last),
+            // A host that goes on from a picture of its memory takes this very start back.
+            _ => shard == self.shard && durable < last,
+        };
+        remembered.is_set_back
+            || remembered.generation > self.generation
+            || remembered.generation == self.generation && remembered.start != self.start
+            || self.history.ids.iter().any(|&(earlier, id)| earlier == generation && id != remembered.start)
+            || remembered.logs.iter().any(is_further)
+    }
+
+    fn progress(&self, durable: u64) -> DiskProgress {
+        let Self { node, disk, generation, start, shard, is_set_back, .. } = *self;
+        DiskProgress { node, disk, generation, start, logs: vec![(shard, durable)], is_set_back }
+    }
+}
+
+/// What a node remembers of the disks of others, on shard 0.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    disks: BTreeMap<NodeId, DiskProgress>,
+}
+
+impl Memory {
+    /// A node tells what it remembers of a third one's disk. Of one that has another by now it may not have heard.
+    fn handle_hearsay(&mut self, told: DiskProgress) {
+        let known = self.disks.get(&told.node);
+        if told.generation > 0 && known.is_none_or(|known| known.disk == told.disk) {
+            self.handle_reached(told);
+        }
+    }
+
+    /// A shard of another node says how far its log has come. Until a node has heard what is remembered, it says nothing.
+    fn handle_reached(&mut self, reached: DiskProgress) {
+        let node = reached.node;
+        let Some(known) = self.disks.get_mut(&node).filter(|known| known.disk == reached.disk) else {
+            self.disks.insert(node, reached);
+            return;
+        };
+        if reached.is_set_back || known.is_set_back {
+            // For good: further starts on that copy do not make it newer.
+            known.is_set_back = true;
+        } else if (known.generation, known.start) == (reached.generation, reached.start) {
+            for (shard, last) in reached.logs {
+                match known.logs.iter_mut().find(|(other, _)| *other == shard) {
+                    Some((_, known)) => *known = last.max(*known),
+                    None => known.logs.push((shard, last)),
+                }
+            }
+        } else if known.generation < reached.generation {
+            *known = reached;
+        }
+    }
+}
+
+impl ShardHost {
+    /// Whether this node serves nothing because its data directory is an older copy.
+    pub fn is_on_older_copy(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.past.is_set_back)
+    }
+
+    /// What people are told if this node was started on an older copy of its data directory.
+    pub(super) fn set_back_problem(&self) -> Option<String> {
+        self.is_on_older_copy().then(|| {
+            let directory = self.kafka.data_dir.as_str();
+            format!(
+                "the data directory of this node is an older copy: other nodes know of newer changes on it, so nothing of it is served; \
+                 stop this node, run `mv {directory} {directory}.old`, and start it again: it copies everything from the others"
+            )
+        })
+    }
+
+    /// On shard 0: says to a shard of another node how far the disk of that had come, ahead of everything else.
+    pub(super) fn tell_remembered(&mut self, peer: Peer) {
+        let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
+        if let Some(memory) = &cluster.memory
+            && links.version(peer.node) >= DISK_PROGRESS_VERSION
+        {
+            let nothing = DiskProgress { node: peer.node, ..DiskProgress::default() };
+            let its_own = memory.disks.get(&peer.node).unwrap_or(&nothing);
+            let others =
+                memory.disks.values().filter(|disk| disk.node != peer.node && peer.shard == ShardId(0));
+            for remembered in [its_own].into_iter().chain(others) {
+                // Said again with the next connection, if this one is lost.
+                let _ = links.send(peer, encode(Kind::Remembered, remembered, []));
+            }
+        }
+    }
+
+    /// On shard 0: a shard of another node says how far it has come.
+    pub(super) fn handle_reached(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        if let Ok(reached) = frame::decode::<DiskProgress>(frame.body)
+            && let Some(memory) = self.cluster.as_mut().and_then(|cluster| cluster.memory.as_mut())
+        {
+            memory.handle_reached(DiskProgress { node: from.node, ..reached });
+        }
+    }
+
+    /// Another node says what it remembers of this one's disk, or of a third one's.
+    pub(super) fn handle_remembered(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(remembered) = frame::decode::<DiskProgress>(frame.body) else { return };
+        let durable = self.store.durable_upto().0;
+        let Some(cluster) = &mut self.cluster else { return };
+        if remembered.node != self.identity.node {
+            if let Some(memory) = &mut cluster.memory {
+                memory.handle_hearsay(remembered);
+            }
+            return;
+        }
+        let is_older = cluster.past.handle_remembered(from.node, &remembered, durable);
+        if is_older && !cluster.past.is_set_back {
+            self.note_older_copy();
+        }
+    }
+
+    /// This shard has found out that the node is on an older copy.
+    fn note_older_copy(&mut self) {
+        for shard in (0..self.identity.shards).map(ShardId) {
+            if shard != self.identity.shard {
+                self.peers.metadata_post.push(shard, MetadataPost::SetBack);
+            }
+        }
+        self.refuse_older_copy();
+    }
+
+    /// Nothing of this shard's disk is served any more.
+    pub(crate) fn refuse_older_copy(&mut self) {
+        let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.past.is_set_back) else { return };
+        cluster.past.is_set_back = true;
+        self.give_up_copies();
+        if self.identity.shard == ShardId(0)
+            && let Some(problem) = self.set_back_problem()
+        {
+            error!("{problem}");
+        }
+    }
+
+    /// Says to shard 0 of each other node how far this shard's log has come.
+    pub(super) fn tell_reached(&mut self) {
+        let durable = self.store.durable_upto().0;
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        let past = &cluster.past;
+        let firsts = links.connected().into_iter().filter(|peer| peer.shard == ShardId(0));
+        for peer in firsts.filter(|peer| past.heard.contains(&peer.node)).collect::<Vec<_>>() {
+            // Said again with the next heartbeat.
+            let _ = links.send(peer, encode(Kind::Reached, &past.progress(durable), []));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::replica::HEARTBEAT_EVERY;
+    use ringmain_shard::replica::message::Entry;
+    use ringmain_shard::replica::position::Position;
+    use ringmain_wal::group::{LogId, Sequence};
+    use ringmain_wire::ids::{LeaderEpoch, Offset};
+
+    use super::*;
+    use crate::cluster::testing::{follower, hear, orders_entry};
+    use crate::host::testing::TestNode;
+
+    const DISK: [u8; 16] = [3; 16];
+    const OTHER: NodeId = NodeId(2);
+
+    /// Shard 1 in that start, on a disk with logs of the start before it.
+    fn past(generation: u32, start: u64, former: [u64; 2]) -> Past {
+        let this = Introduction { disk: DISK, generation, shard: ShardId(1), ..Introduction::default() };
+        let ends = (0..).zip(former).map(|(log, last)| LogExtent {
+            generation: Generation(generation - 1),
+            log: LogId(log),
+            last: Sequence(last),
+        });
+        let ids = vec![(Generation(generation - 1), start - 10)];
+        Past { history: StartHistory { ids, log_ends: ends.collect() }, ..Past::new(&this, start) }
+    }
+
+    fn progress(generation: u32, start: u64, logs: &[(u16, u64)]) -> DiskProgress {
+        let logs = logs.iter().map(|&(shard, last)| (ShardId(shard), last)).collect();
+        DiskProgress { node: OTHER, disk: DISK, generation, start, logs, is_set_back: false }
+    }
+
+    #[test]
+    fn an_older_copy_is_told_from_the_same_disk_after_a_crash() {
+        let is_older =
+            |remembered: &DiskProgress| past(7, 70, [20, 30]).handle_remembered(OTHER, remembered, 5);
+        let same = [
+            DiskProgress::default(),
+            // What was written and not told is more.
+            progress(6, 60, &[(0, 20), (1, 29)]),
+            // Its logs may be settled and gone, and nobody knows any more where they ended.
+            progress(5, 50, &[(0, 900)]),
+            progress(7, 70, &[(0, 900), (1, 5)]),
+            DiskProgress { disk: [4; 16], ..progress(9, 90, &[(0, 900)]) },
+        ];
+        assert_eq!(same.each_ref().map(is_older), [false; 5]);
+        let newer = [
+            progress(8, 80, &[]),
+            progress(7, 71, &[]),
+            // The copy has been started more often than the original.
+            progress(6, 61, &[]),
+            progress(6, 60, &[(0, 21)]),
+            progress(6, 60, &[(1, 31)]),
+            // The host went on from a picture of its memory.
+            progress(7, 70, &[(1, 6)]),
+            DiskProgress { is_set_back: true, ..progress(3, 30, &[]) },
+        ];
+        assert_eq!(newer.each_ref().map(is_older), [true; 7]);
+    }
+
+    #[test]
+    fn a_node_on_an_older_copy_serves_nothing_and_says_how_it_is_filled_again() {
+        let (mut node, voters) = follower();
+        let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
+        hear(&mut node, 4, Position::default(), vec![begun, orders_entry()], Offset::ZERO);
+        hear(&mut node, 4, Position { epoch: LeaderEpoch(4), offset: Offset(1) }, Vec::new(), Offset(1));
+        node.shard_mut(0).kafka.data_dir = "/data".to_owned();
+        let told = |node: &TestNode| {
+            let problems = node.shard(0).describe_cluster().problems;
+            let is_told = problems.iter().any(|problem| problem.contains("`mv /data /data.old`"));
+            (is_told, [0, 1].map(|shard| node.shard(shard).catalog().by_name("orders").is_some()))
+        };
+        assert_eq!(told(&node), (false, [true; 2]));
+        node.shard_mut(1).note_older_copy();
+        node.pass(HEARTBEAT_EVERY);
+        assert_eq!(told(&node), (true, [false; 2]));
+    }
+
+    #[test]
+    fn the_newest_that_was_heard_of_a_disk_is_remembered() {
+        let mut memory = Memory::default();
+        let mut hear = |reached: DiskProgress| {
+            memory.handle_reached(reached);
+            memory.disks[&OTHER].clone()
+        };
+        hear(progress(6, 60, &[(0, 5)]));
+        hear(progress(6, 60, &[(1, 9)]));
+        assert_eq!(hear(progress(6, 60, &[(0, 4)])), progress(6, 60, &[(0, 5), (1, 9)]));
+        assert_eq!(hear(progress(7, 70, &[(0, 1)])), progress(7, 70, &[(0, 1)]));
+        assert_eq!(hear(progress(6, 60, &[(0, 99)])), progress(7, 70, &[(0, 1)]), "it came late");
+        // However often it is started again.
+        assert!(hear(DiskProgress { is_set_back: true, ..progress(7, 71, &[]) }).is_set_back);
+        assert!(hear(progress(9, 90, &[(0, 1)])).is_set_back);
+        let replaced = DiskProgress { disk: [4; 16], ..progress(1, 10, &[]) };
+        assert_eq!(hear(replaced.clone()), replaced);
+
+        let mut restarted = Memory::default();
+        restarted.handle_hearsay(DiskProgress { node: OTHER, ..DiskProgress::default() });
+        assert!(restarted.disks.is_empty(), "who tells that has heard nothing either");
+        restarted.handle_hearsay(replaced.clone());
+        restarted.handle_hearsay(progress(9, 90, &[(0, 1)]));
+        assert_eq!(restarted.disks[&OTHER], replaced, "who tells that has not heard of the new disk");
+    }
+}

@@ -1,0 +1,260 @@
+//! How far copies on this node are committed, as soon as somebody waits for their next record. A leader tells its followers that with the
+//! next append, or when it looks around, which is late for who reads here.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use ringmain_wire::peer::ReadOn;
+
+use super::remote::RemoteRequest;
+use crate::data::FetchedPart;
+use crate::host::ShardHost;
+use crate::peer::{Kind, encode};
+
+/// How long a leader waits for more before it says that there is none.
+const WAIT_MS: u32 = 5_000;
+/// A fetch that begins to wait so long after a question asks anew: that one may be over before the fetch is.
+const RENEWED_AFTER: Duration = Duration::from_secs(4);
+/// What is older is never answered.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// What this shard has asked leaders last about each partition, with the number of the request. The answer may be there already: it is
+/// remembered until the request is too old.
+#[derive(Debug, Default)]
+pub(crate) struct Watermarks {
+    asked: BTreeMap<PartitionId, (u64, Question)>,
+}
+
+/// Whether more of a partition is committed than this copy knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Question {
+    /// In which the leader leads.
+    epoch: LeaderEpoch,
+    /// Records below are known to be committed.
+    offset: Offset,
+    asked_at: Mono,
+}
+
+impl Watermarks {
+    /// Whether the same was asked lately. If it is answered already, this copy lacks the records, and would learn no more.
+    fn has_asked(&self, partition: PartitionId, question: &Question) -> bool {
+        self.asked.get(&partition).is_some_and(|(_, last)| {
+            (last.epoch, last.offset) == (question.epoch, question.offset)
+                && question.asked_at < last.asked_at + RENEWED_AFTER
+        })
+    }
+
+    /// That request is over.
+    pub(super) fn forget(&mut self, partition: PartitionId, request: u64) {
+        if self.asked.get(&partition).is_some_and(|(last, _)| *last == request) {
+            self.asked.remove(&partition);
+        }
+    }
+}
+
+impl ShardHost {
+    /// A share of a fetch waits there. Where a copy here follows another one, the leader is asked to say when more is committed.
+    pub(crate) fn ask_for_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
+        for &(partition, _) in places {
+            let Some(cluster) = &self.cluster else { return };
+            let copy = self.store.partition(partition).filter(|copy| !copy.is_led_here());
+            let Some((copy, epoch)) = copy.zip(cluster.replicas.epoch(partition)) else { continue };
+            let offset = copy.high_watermark();
+            let question = Question { epoch, offset, asked_at: cluster.now };
+            if cluster.watermarks.has_asked(partition, &question) {
+                continue;
+            }
+            let Ok(Some(leader)) = self.led_elsewhere(partition) else { continue };
+            let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+            let request = cluster.remote.next_number();
+            let (bytes_max, leader_epoch, wait_ms) = (0, epoch, WAIT_MS);
+            let body = ReadOn { request, partition, offset, bytes_max, leader_epoch, wait_ms };
+            // One that cannot be asked now tells its followers all the same, later.
+            if links.send(leader, encode(Kind::Read, &body, [])).is_ok() {
+                if let Some((last, _)) = cluster.watermarks.asked.insert(partition, (request, question)) {
+                    cluster.remote.answer(last, |_| true);
+                }
+                let due = cluster.now + ANSWERED_WITHIN;
+                cluster.remote.insert(request, leader, due, RemoteRequest::Watermark(partition));
+            }
+        }
+    }
+
+    /// A leader has answered. False where it was asked for records, or something newer since.
+    pub(super) fn handle_watermark(&mut self, request: u64, told: &FetchedPart) -> bool {
+        let Some(cluster) = &mut self.cluster else { return false };
+        let Some(&RemoteRequest::Watermark(partition)) = cluster.remote.get(request) else { return false };
+        let Some(&(_, question)) = cluster.watermarks.asked.get(&partition) else { return false };
+        let Question { epoch, offset, asked_at } = question;
+        if told.error.is_none() && told.high_watermark > offset {
+            cluster.replicas.handle_committed(partition, epoch, told.high_watermark, &mut self.store);
+        } else if cluster.now >= asked_at + RENEWED_AFTER && self.store.is_watched(partition) {
+            // Nothing has come for so long, and some fetches wait longer.
+            self.ask_for_watermarks(&[(partition, offset)]);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::effect::{Effect, Effects};
+    use ringmain_shard::event::{ConnectionId, Received};
+    use ringmain_shard::replica::message::Entry;
+    use ringmain_shard::replica::position::Position;
+    use ringmain_wire::ids::{NodeId, PartitionIndex, TopicId};
+    use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
+    use ringmain_wire::native::messages::{FetchPart, FetchRequest};
+    use ringmain_wire::peer::{VERSION, Welcome};
+
+    use super::*;
+    use crate::cluster::testing::{append, follower, grant_lease, orders_entry, tell};
+    use crate::host::mail::Mail;
+    use crate::host::testing::{TestNode, request};
+    use crate::peer::{Introduction, Links, PeerAddress, Proof};
+
+    const ID: PartitionId = PartitionId::new(TopicId([2; 16]), PartitionIndex(0));
+    /// With the only shard of node 2.
+    const LINK: ConnectionId = ConnectionId { slot: u32::MAX, generation: 0 };
+
+    /// Connects the first shard of node 1 with node 2.
+    fn connect(node: &mut TestNode) {
+        let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
+        let address = PeerAddress { node: NodeId(2), host: "broker".to_owned(), port: 1 };
+        let (now, mut links) = (node.now.mono, Links::new(of(1), vec![address]));
+        let mut effects: Effects<Mail> = Vec::new();
+        links.poll(now, &mut effects);
+        let dial = effects.drain(..).find_map(|effect| match effect {
+            Effect::Connect { dial, .. } => Some(dial),
+            _ => None,
+        });
+        links.handle_connected(now, dial.unwrap(), LINK, Proof::Plain, &mut effects);
+        links.handle_sent(LINK);
+        let welcome = encode(Kind::Welcome, &Welcome { version: VERSION, from: of(2) }, []).concat();
+        assert!(links.handle_received(now, LINK, Received::Lent(&welcome), &mut effects).is_none());
+        node.shard_mut(0).links = Some(links);
+    }
+
+    /// What node 2 was asked since this was called last.
+    fn questions(node: &mut TestNode) -> Vec<ReadOn> {
+        let (sent, mut consumed, mut questions) = (node.take_sent(LINK), 0, Vec::new());
+        while let Some((found, length)) = frame::split(&sent[consumed..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
+            if found.header.api == Kind::Read.number() {
+                questions.push(frame::decode(found.body).unwrap());
+            }
+            consumed += length;
+        }
+        questions
+    }
+
+    /// Node 1, whose copy has a record that may not be committed.
+    fn follower_of_a_record() -> TestNode {
+        let (mut node, voters) = follower();
+        connect(&mut node);
+        (0..2).for_each(|shard| grant_lease(node.shard_mut(shard)));
+        node.apply(&Change::CreateTopic {
+            id: ID.topic,
+            name: "sales".to_owned(),
+            partitions: 1,
+            replication_factor: 2,
+            configs: Vec::new(),
+        });
+        let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
+        let record = append(Position::default(), vec![begun, orders_entry()], Offset::ZERO);
+        tell(&mut node, ID, 4, record);
+        node
+    }
+
+    /// A client waits for records from there on.
+    fn fetch(node: &mut TestNode, offset: i64, bytes_min: u32) -> ConnectionId {
+        let client = node.greet(0);
+        node.take_sent(client);
+        let part = FetchPart {
+            topic: ID.topic,
+            partition: ID.index,
+            offset: Offset(offset),
+            bytes_max: 1_000,
+            leader_epoch: LeaderEpoch(-1),
+        };
+        let fetch = FetchRequest { wait_ms_max: 500, bytes_min, bytes_max: 1_000, parts: vec![part] };
+        node.send(client, &request(Api::Fetch, &fetch, &[]));
+        client
+    }
+
+    /// Node 2 answers a question.
+    fn answer(node: &mut TestNode, question: &ReadOn, high_watermark: i64) {
+        let told = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::UNHEARD };
+        assert!(node.shard_mut(0).handle_watermark(question.request, &told));
+        // Another turn, at the same time.
+        node.greet(0);
+    }
+
+    #[test]
+    fn who_reads_at_the_end_of_a_copy_hears_of_a_record_as_soon_as_its_leader_says_that_it_is_committed() {
+        let mut node = follower_of_a_record();
+        let client = fetch(&mut node, 0, 1);
+        assert!(node.take_sent(client).is_empty(), "its record may not be committed");
+        let asked = questions(&mut node);
+        let wanted =
+            asked.iter().map(|read| (read.partition, read.offset, read.bytes_max, read.leader_epoch));
+        assert_eq!(wanted.collect::<Vec<_>>(), [(ID, Offset::ZERO, 0, LeaderEpoch(4))]);
+
+        answer(&mut node, &asked[0], 1);
+        assert!(!node.take_sent(client).is_empty());
+    }
+
+    #[test]
+    fn a_leader_is_not_asked_again_for_what_the_copy_lacks_or_after_each_of_many_records() {
+        let mut node = follower_of_a_record();
+        fetch(&mut node, 0, 1_000);
+        let asked = questions(&mut node);
+        answer(&mut node, &asked[0], 1);
+        assert!(questions(&mut node).is_empty(), "one record is not enough for who waits");
+
+        fetch(&mut node, 1, 1);
+        let asked = questions(&mut node);
+        assert_eq!(asked.len(), 1);
+        answer(&mut node, &asked[0], 9);
+        fetch(&mut node, 1, 1);
+        assert!(questions(&mut node).is_empty(), "the copy is behind");
+    }
+
+    #[test]
+    fn who_waits_for_longer_than_a_leader_does_has_it_asked_again() {
+        let mut node = follower_of_a_record();
+        fetch(&mut node, 0, 1);
+        let asked = questions(&mut node);
+        answer(&mut node, &asked[0], 0);
+        assert!(questions(&mut node).is_empty(), "it answers at once while it stops");
+        let cluster = node.shard_mut(0).cluster.as_mut().unwrap();
+        cluster.now = cluster.now + RENEWED_AFTER;
+        answer(&mut node, &asked[0], 0);
+        assert_eq!(questions(&mut node).len(), 1);
+    }
+
+    #[test]
+    fn a_leader_is_asked_once_until_something_has_changed_or_the_question_is_old() {
+        let at = |seconds| Mono(0) + Duration::from_secs(seconds);
+        let question = Question { epoch: LeaderEpoch(4), offset: Offset(7), asked_at: at(1) };
+        let mut watermarks = Watermarks::default();
+        assert!(!watermarks.has_asked(ID, &question));
+        watermarks.asked.insert(ID, (1, question));
+        assert!(watermarks.has_asked(ID, &Question { asked_at: at(4), ..question }));
+        let others = [
+            Question { epoch: LeaderEpoch(5), ..question },
+            // The answer may be on its way already, and say no more than that.
+            Question { offset: Offset(8), ..question },
+            Question { asked_at: at(5), ..question },
+        ];
+        assert!(others.iter().all(|other| !watermarks.has_asked(ID, other)));
+
+        watermarks.asked.insert(ID, (2, others[1]));
+        watermarks.forget(ID, 1);
+        assert!(watermarks.has_asked(ID, &others[1]), "what was asked before matters no more");
+        watermarks.forget(ID, 2);
+        assert!(watermarks.asked.is_empty());
+    }
+}

@@ -1,0 +1,436 @@
+//! ListOffsets: the ends of partitions, and the first record of a time.
+
+use core::iter::Enumerate;
+use std::collections::{BTreeMap, VecDeque};
+use std::vec;
+
+use ringmain_access::permissions::Operation;
+use ringmain_coordinators::groups::Allowance;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::partition::{Isolation, Partition};
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Found, TimeWanted};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
+
+use super::{OffsetFound, OffsetWanted, PartError, Position};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::peers::Asking;
+use crate::host::reply::{Form, Reply};
+use crate::host::requester::Requester;
+use crate::host::requests::{Asker, Waiting, ticket};
+
+/// Memory that looking into one batch for a time may take.
+const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// What it may take to find a time in a partition, beside looking up an end.
+const TIME_STEPS: usize = 250;
+
+/// What was found in one partition, or why nothing.
+pub(crate) type Listed = Result<OffsetFound, Reason>;
+
+/// A search for offsets by a client of this shard.
+#[derive(Debug)]
+pub(crate) struct ListingOffsets {
+    reply: Reply,
+    /// Results so far.
+    parts: Vec<Listed>,
+    missing: usize,
+}
+
+/// The share of such a search that lies in partitions of this shard.
+#[derive(Debug)]
+pub(crate) struct LocalListOffsets {
+    /// Who gathers it.
+    pub(crate) asker: Asker,
+    /// Results so far, with their places in the request.
+    parts: Vec<(u32, Listed)>,
+    missing: usize,
+}
+
+/// A share of which partitions are still to be looked into.
+#[derive(Debug)]
+struct Looking {
+    asker: Asker,
+    share: RequestNumber,
+    /// With their places in the share.
+    left: Enumerate<vec::IntoIter<OffsetWanted>>,
+}
+
+/// Those for which a turn had no time left, in their order.
+#[derive(Debug, Default)]
+pub(crate) struct Lookings(VecDeque<Looking>);
+
+impl Lookings {
+    /// At once, if there is one to go on with.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        (!self.0.is_empty()).then_some(Mono(0))
+    }
+}
+
+/// A search for the first record of a time that goes through segments.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimeSearch {
+    /// The share that it belongs to,
+    share: RequestNumber,
+    /// and its place in that.
+    place: usize,
+    partition: PartitionId,
+    timestamp: TimestampMs,
+    isolation: Isolation,
+}
+
+impl ShardHost {
+    /// Looks into partitions, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever they are.
+    pub(crate) fn list_offsets(
+        &mut self,
+        from: &Requester,
+        form: Form,
+        wanted: Vec<OffsetWanted>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let here = self.identity.shard;
+        let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
+        let api = form.native_api();
+        let mut shares: BTreeMap<ShardId, Vec<(u32, OffsetWanted)>> = BTreeMap::new();
+        for (place, part) in (0_u32..).zip(wanted) {
+            let refused =
+                api.and_then(|api| self.refuse_records(from, &api, Operation::Describe, part.partition));
+            match refused {
+                Some(PartError { reason, .. }) => parts[place as usize] = Err(reason),
+                None => shares.entry(self.owner(part.partition)).or_default().push((place, part)),
+            }
+        }
+        let missing = shares.values().map(Vec::len).sum();
+        let mut others = shares.keys().filter(|&&shard| shard != here);
+        if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
+            self.peers.stall(full, Asking::Request, from.connection);
+            return Flow::Wait;
+        }
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let reply = Reply { key: connection.reserve_answer(), form };
+        if missing == 0 {
+            self.answer_offsets(reply, parts);
+            return Flow::Next;
+        }
+        let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
+        for (shard, parts) in shares {
+            if shard == here {
+                self.list_offsets_here(Asker::Shard(here, number), parts, effects);
+            } else {
+                self.peers.handle_asked(shard, Asking::Request);
+                effects.push(Effect::Mail { to: shard, mail: Mail::ListOffsets { request: number, parts } });
+            }
+        }
+        Flow::Next
+    }
+
+    /// Looks into partitions of this shard, and tells who asked when it has all.
+    pub(crate) fn list_offsets_here(
+        &mut self,
+        asker: Asker,
+        wanted: Vec<(u32, OffsetWanted)>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let parts = wanted.iter().map(|&(place, _)| (place, Err(Reason::TimedOut))).collect();
+        let listing = LocalListOffsets { asker, parts, missing: wanted.len() };
+        let share = self.requests.insert(Waiting::LocalListOffsets(listing));
+        let wanted: Vec<OffsetWanted> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
+        let mut looking = Looking { asker, share, left: wanted.into_iter().enumerate() };
+        let mut left = self.turns.left();
+        if !self.look_on(&mut looking, &mut left, effects) {
+            self.lookings.0.push_back(looking);
+        }
+        self.turns.set_left(left);
+    }
+
+    /// Goes on looking into partitions, as far as this turn has time for that.
+    pub(crate) fn poll_lookings(&mut self, effects: &mut Effects<Mail>) {
+        let mut left = Allowance::new(self.turns.steps());
+        while let Some(mut looking) = self.lookings.0.pop_front() {
+            if !self.look_on(&mut looking, &mut left, effects) {
+                self.lookings.0.push_front(looking);
+                return;
+            }
+        }
+    }
+
+    /// Whether all of a share was looked into, or is being.
+    fn look_on(&mut self, looking: &mut Looking, left: &mut Allowance, effects: &mut Effects<Mail>) -> bool {
+        let Looking { asker, share, left: wanted } = looking;
+        while left.is_left() {
+            let Some((place, wanted)) = wanted.next() else { return true };
+            // A time may lie in a batch that has to be unpacked.
+            left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_STEPS } else { 1 });
+            if let Some(listed) = self.list_offset_here(*asker, *share, place, wanted, effects) {
+                self.handle_listed(*share, place, listed, effects);
+            }
+        }
+        wanted.len() == 0
+    }
+
+    /// Looks into one of them. `None`: that takes a while.
+    fn list_offset_here(
+        &mut self,
+        asker: Asker,
+        share: RequestNumber,
+        place: usize,
+        wanted: OffsetWanted,
+        effects: &mut Effects<Mail>,
+    ) -> Option<Listed> {
+        let OffsetWanted { partition, leader_epoch, position, isolation } = wanted;
+        self.adjust_first([partition]);
+        if self.catalog.topic_of(partition).is_none() {
+            return Some(Err(self.why_unknown()));
+        }
+        // A copy that is behind would miss records of that time.
+        let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
+        let is_for_leader = position == Position::End || is_of_time;
+        if is_for_leader || position != Position::Nowhere && self.is_distant(partition) {
+            match self.led_elsewhere(partition) {
+                Ok(None) => {}
+                // What is here is better than nothing.
+                Err(_) if is_of_time && !self.is_distant(partition) => {}
+                Ok(Some(_)) if self.has_copy(asker, partition) => return Some(Err(Reason::NotLeader)),
+                Ok(Some(peer)) => return self.find_elsewhere(peer, wanted, share, place).err().map(Err),
+                Err(code) => return Some(Err(code)),
+            }
+        }
+        if position == Position::LatestTime {
+            self.store.want_newest_times(partition);
+        }
+        let Some(here) = self.store.partition(partition) else {
+            return Some(Err(if self.may_lack_topics() {
+                Reason::NotLeader
+            } else {
+                self.why_absent(partition)
+            }));
+        };
+        if let Err(code) = check_epoch(here, leader_epoch) {
+            return Some(Err(code));
+        }
+        // It stood still, or has just heard of a newer leader: others may have committed more. Who leads is known here only when this
+        // turn ends.
+        let leads = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(partition));
+        let has_lost_it = !here.is_leading() && !leads && self.catalog.is_replicated(partition);
+        if position == Position::End && has_lost_it {
+            return Some(Err(Reason::NotLeader));
+        }
+        let timestamp = match position {
+            Position::End | Position::KnownEnd => {
+                let (end, stored_end) = (here.end_for(isolation), here.high_watermark());
+                // As `ListedOffset::stored_end` has it.
+                let is_told = isolation == Isolation::Committed && end < stored_end;
+                return Some(self.found(
+                    partition,
+                    Some((end, TimestampMs(if is_told { stored_end.get() } else { -1 }))),
+                ));
+            }
+            Position::Start => return Some(self.found(partition, Some((here.log_start(), TimestampMs(-1))))),
+            Position::EpochEnd(epoch) => return Some(Ok(epoch_end(here, epoch))),
+            Position::Nowhere => return Some(self.found(partition, None)),
+            Position::LatestTime => match latest_time(here) {
+                Some(latest) => latest,
+                None => return Some(self.found(partition, None)),
+            },
+            Position::Time(time) if time.get() < 0 => return Some(Err(Reason::InvalidRequest)),
+            Position::Time(time) => time,
+        };
+        self.search_time(TimeSearch { share, place, partition, timestamp, isolation }, None, effects);
+        None
+    }
+
+    /// Whether who asks is another node with a copy: it knows who leads, or soon will, and is not sent on again.
+    fn has_copy(&self, asker: Asker, partition: PartitionId) -> bool {
+        let Asker::Peer(peer, _) = asker else { return false };
+        self.catalog.copies(partition).contains(&peer.node)
+    }
+
+    /// Looks for the first record of a time: in segments behind the one based at `behind`, then in memory.
+    fn search_time(&mut self, search: TimeSearch, behind: Option<Offset>, effects: &mut Effects<Mail>) {
+        let TimeSearch { share, place, partition: id, timestamp, .. } = search;
+        let number = self.requests.insert(Waiting::TimeSearch(search));
+        let wanted = TimeWanted { timestamp, behind, decompressed_bytes_max: DECOMPRESSED_BYTES_MAX };
+        let listed = match self.store.find_timestamp_in_segment(ticket(number, 0), id, wanted, effects) {
+            Ok(true) => return,
+            Ok(false) => {
+                let partition = self.store.partition(id);
+                let found = partition
+                    .and_then(|partition| partition.find_timestamp(timestamp, DECOMPRESSED_BYTES_MAX));
+                self.found_time(search, found)
+            }
+            Err(code) => Err(code),
+        };
+        self.requests.remove(number);
+        self.handle_listed(share, place, listed, effects);
+    }
+
+    /// A segment was looked through.
+    pub(crate) fn handle_time_found(
+        &mut self,
+        number: RequestNumber,
+        base: Offset,
+        result: Result<Found, Reason>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(Waiting::TimeSearch(search)) = self.requests.remove(number) else { return };
+        let TimeSearch { share, place, .. } = search;
+        match result {
+            Ok(Found::Time(None)) => self.search_time(search, Some(base), effects),
+            Ok(Found::Time(found)) => {
+                let listed = self.found_time(search, found);
+                self.handle_listed(share, place, listed, effects);
+            }
+            // Retention took the segment, or a cut did: the records that are left are looked through anew.
+            Ok(Found::Moved) => self.search_time(search, None, effects),
+            Ok(other) => unreachable!("looked for a time and found {other:?}"),
+            Err(code) => self.handle_listed(share, place, Err(code), effects),
+        }
+    }
+
+    /// A record that its reader is not shown yet counts as not found.
+    fn found_time(&self, search: TimeSearch, found: Option<(Offset, TimestampMs)>) -> Listed {
+        let end = self.store.partition(search.partition).map(|partition| partition.end_for(search.isolation));
+        self.found(search.partition, found.filter(|(offset, _)| end.is_none_or(|end| *offset < end)))
+    }
+
+    fn found(&self, id: PartitionId, found: Option<(Offset, TimestampMs)>) -> Listed {
+        // No record is that late: not an error.
+        let (offset, timestamp) = found.unwrap_or((Offset(-1), TimestampMs(-1)));
+        let epoch = self.store.partition(id).and_then(|partition| partition.epochs().at(offset));
+        Ok(OffsetFound { offset, timestamp, leader_epoch: epoch.unwrap_or(LeaderEpoch(-1)) })
+    }
+
+    /// One partition of a share was looked into; hands the share over when it was the last.
+    pub(crate) fn handle_listed(
+        &mut self,
+        number: RequestNumber,
+        place: usize,
+        listed: Listed,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(Waiting::LocalListOffsets(listing)) = self.requests.get_mut(number) else {
+            unreachable!("a partition was looked into twice");
+        };
+        listing.parts[place].1 = listed;
+        listing.missing -= 1;
+        if listing.missing == 0
+            && let Some(Waiting::LocalListOffsets(listing)) = self.requests.remove(number)
+        {
+            let LocalListOffsets { asker, parts, .. } = listing;
+            match asker {
+                Asker::Shard(shard, request) if shard == self.identity.shard => {
+                    self.handle_listed_offsets(request, parts);
+                }
+                Asker::Shard(shard, request) => {
+                    effects.push(Effect::Mail { to: shard, mail: Mail::ListedOffsets { request, parts } });
+                }
+                Asker::Peer(peer, request) => {
+                    parts.into_iter().for_each(|(_, listed)| self.answer_find(peer, request, listed));
+                }
+            }
+        }
+    }
+
+    /// A share has arrived at the shard that gathers; answers when it was the last.
+    pub(crate) fn handle_listed_offsets(&mut self, number: RequestNumber, parts: Vec<(u32, Listed)>) {
+        let Some(Waiting::ListOffsets(listing)) = self.requests.get_mut(number) else {
+            unreachable!("a share of a search came twice");
+        };
+        listing.missing -= parts.len();
+        for (place, listed) in parts {
+            listing.parts[place as usize] = listed;
+        }
+        if listing.missing == 0
+            && let Some(Waiting::ListOffsets(ListingOffsets { reply, parts, .. })) =
+                self.requests.remove(number)
+        {
+            self.answer_offsets(reply, parts);
+        }
+    }
+}
+
+/// Whether a client that knows of a leader epoch, or of none, may go on with that (KIP-320).
+pub(crate) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), Reason> {
+    if known > partition.leader_epoch() {
+        return Err(Reason::UnknownLeaderEpoch);
+    }
+    if known >= LeaderEpoch(0) && known < partition.leader_epoch() {
+        return Err(Reason::FencedLeaderEpoch);
+    }
+    Ok(())
+}
+
+/// The latest time of a committed record.
+fn latest_time(partition: &Partition) -> Option<TimestampMs> {
+    let settled = partition.segments().extents().iter().map(|extent| extent.max_timestamp);
+    let committed =
+        partition.tail().batches().filter(|batch| batch.next_offset <= partition.high_watermark());
+    settled.chain(committed.map(|batch| batch.max_timestamp)).max().filter(|time| time.get() >= 0)
+}
+
+/// Where the leader epoch `epoch` ends. Nobody has led under a newer one than the last, which ends where the log does: what is
+/// not committed yet counts, or a consumer that another leader has shown more would take its own place for cut off. Where
+/// nothing is left of an epoch, its end is the beginning of the next.
+fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> OffsetFound {
+    let found = |leader_epoch, offset| OffsetFound { offset, timestamp: TimestampMs(-1), leader_epoch };
+    if epoch == partition.leader_epoch() {
+        return found(epoch, partition.end());
+    }
+    if epoch > partition.leader_epoch() || epoch < LeaderEpoch(0) {
+        return found(LeaderEpoch(-1), Offset(-1));
+    }
+    let rows = partition.epochs().rows();
+    let behind = rows.partition_point(|&(row, _)| row <= epoch);
+    let end = rows.get(behind).map_or(partition.end(), |&(_, start)| start);
+    let led = behind.checked_sub(1).map_or(epoch, |place| rows[place].0);
+    found(led, end)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::replica::LeaderChange;
+    use ringmain_wal::state::ReplicaId;
+    use ringmain_wire::ids::{NodeId, PartitionIndex, TopicId};
+
+    use super::*;
+    use crate::host::testing;
+    use crate::peer::{Introduction, Links, PeerAddress};
+
+    #[test]
+    fn a_copy_that_leads_no_more_tells_no_end_in_the_turn_in_which_it_learns_that() {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
+        let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
+        host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        host.catalog.apply(&Change::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 2,
+            configs: Vec::new(),
+        });
+        let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+        host.store.create_replica(partition);
+        host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(2), leader: Some(NodeId(1)) }]);
+        assert_eq!(host.led_elsewhere(partition), Ok(None), "that is what was known before");
+        let mut ask = |position| {
+            let wanted = OffsetWanted {
+                partition,
+                leader_epoch: LeaderEpoch(-1),
+                position,
+                isolation: Isolation::Committed,
+            };
+            host.list_offset_here(Asker::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
+        };
+        assert_eq!(ask(Position::End), Some(Err(Reason::NotLeader)));
+        assert!(matches!(ask(Position::Start), Some(Ok(_))));
+        assert!(
+            matches!(ask(Position::KnownEnd), Some(Ok(_))),
+            "who asks for that knows that there may be more"
+        );
+    }
+}

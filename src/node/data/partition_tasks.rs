@@ -1,0 +1,260 @@
+//! What people ask of single partitions: to delete old records, and who has produced to them. Each shard answers for those that
+//! it owns, the client's shard gathers.
+
+use std::collections::BTreeMap;
+
+use ringmain_access::audit::Description;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::partition::Partition;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::Appended;
+use ringmain_wire::ids::{
+    LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, ShardId,
+};
+
+use super::PartError;
+use crate::host::ShardHost;
+use crate::host::audit::{Outcome, PendingChange};
+use crate::host::dispatch::Flow;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::peers::Asking;
+use crate::host::reply::{Form, Reply};
+use crate::host::requester::Requester;
+use crate::host::requests::{Waiting, ticket};
+
+/// Something to be done with one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartitionTask {
+    /// Let the records below an offset go; below the high watermark where there is none.
+    DeleteBefore(Option<Offset>),
+    /// Tell which producers it remembers.
+    TellProducers,
+}
+
+/// What came of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TaskDone {
+    /// The first offset that is left.
+    LogStart(Offset),
+    /// Those that may go on.
+    Producers(Vec<ProducerTold>),
+}
+
+/// A producer as a partition remembers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerTold {
+    pub(crate) producer: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+    /// The last one that it has used in that epoch, or -1.
+    pub(crate) sequence: ProducerSequence,
+    /// That of its last marker, or -1.
+    pub(crate) coordinator_epoch: LeaderEpoch,
+    /// Where its open transaction begins.
+    pub(crate) open_since: Option<Offset>,
+}
+
+/// The producers of which a partition remembers batches or an open transaction.
+fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
+    let transactions = partition.transactions();
+    let mut known: BTreeMap<_, _> =
+        transactions.open().map(|open| (open.producer, (open.epoch, None))).collect();
+    let numbered = partition.producers().snapshot().into_iter();
+    known.extend(numbered.map(|it| (it.producer, (it.epoch, it.batches.last().map(|batch| batch.last)))));
+    let told = |(producer, (epoch, sequence)): (ProducerId, (ProducerEpoch, Option<ProducerSequence>))| {
+        let marker = transactions.last_marker(producer);
+        let newest = marker.map_or(epoch, |marker| marker.epoch.max(epoch));
+        ProducerTold {
+            producer,
+            epoch: newest,
+            sequence: sequence.filter(|_| newest == epoch).unwrap_or(ProducerSequence(-1)),
+            coordinator_epoch: marker.map_or(LeaderEpoch(-1), |marker| marker.decided.epoch),
+            open_since: transactions.open_of(producer).map(|open| open.first),
+        }
+    };
+    known.into_iter().map(told).collect()
+}
+
+/// The same, or why nothing did.
+pub(crate) type TaskResult = Result<TaskDone, Reason>;
+
+/// Tasks of one request, gathered from the shards that own their partitions.
+#[derive(Debug)]
+pub(crate) struct TaskGather {
+    reply: Reply,
+    change: PendingChange,
+    /// In the order of the request.
+    parts: Vec<TaskResult>,
+    missing: usize,
+}
+
+/// The share of them that is done by one shard.
+#[derive(Debug)]
+pub(crate) struct LocalTasks {
+    /// Who gathers them, and its request.
+    shard: ShardId,
+    request: RequestNumber,
+    /// With their places there.
+    parts: Vec<(u32, TaskResult)>,
+    missing: usize,
+}
+
+/// What the tasks of one request change, for the audit log. They are all of one kind.
+fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option<Description> {
+    let item = |&(partition, task): &(PartitionId, PartitionTask)| match task {
+        PartitionTask::DeleteBefore(Some(offset)) => {
+            Some(format!("{} before offset {offset}", catalog.name_of(partition)))
+        }
+        PartitionTask::DeleteBefore(None) => Some(format!("all of {}", catalog.name_of(partition))),
+        PartitionTask::TellProducers => None,
+    };
+    let items: Vec<String> = tasks.iter().map(item).collect::<Option<_>>()?;
+    Some(Description::list("records deleted".to_owned(), items))
+}
+
+impl ShardHost {
+    /// Has tasks done, one at least and at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever their partitions are.
+    pub(crate) fn do_tasks(
+        &mut self,
+        from: &Requester,
+        form: Form,
+        tasks: Vec<(PartitionId, PartitionTask)>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let here = self.identity.shard;
+        let missing = tasks.len();
+        let mut shares: BTreeMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = BTreeMap::new();
+        for (place, &(partition, task)) in (0_u32..).zip(&tasks) {
+            shares.entry(self.owner(partition)).or_default().push((place, partition, task));
+        }
+        let mut others = shares.keys().filter(|&&shard| shard != here);
+        if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
+            self.peers.stall(full, Asking::Request, from.connection);
+            return Flow::Wait;
+        }
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let reply = Reply { key: connection.reserve_answer(), form };
+        let change = PendingChange::begin(self, from, || describe(&self.catalog, &tasks));
+        let number = self.requests.insert(Waiting::Tasks(TaskGather {
+            reply,
+            change,
+            parts: vec![Err(Reason::TimedOut); missing],
+            missing,
+        }));
+        for (shard, tasks) in shares {
+            if shard == here {
+                self.do_tasks_here(here, number, &tasks, effects);
+            } else {
+                self.peers.handle_asked(shard, Asking::Request);
+                effects.push(Effect::Mail { to: shard, mail: Mail::Tasks { request: number, tasks } });
+            }
+        }
+        Flow::Next
+    }
+
+    /// Does those of this shard, and tells the shard that asked when all are done.
+    pub(crate) fn do_tasks_here(
+        &mut self,
+        shard: ShardId,
+        request: RequestNumber,
+        tasks: &[(u32, PartitionId, PartitionTask)],
+        effects: &mut Effects<Mail>,
+    ) {
+        let parts = tasks.iter().map(|&(place, ..)| (place, Err(Reason::TimedOut))).collect();
+        let share = LocalTasks { shard, request, parts, missing: tasks.len() };
+        let number = self.requests.insert(Waiting::LocalTasks(share));
+        for (place, &(_, partition, task)) in tasks.iter().enumerate() {
+            if let Some(result) = self.do_task(number, place, partition, task).transpose() {
+                self.handle_task_done(number, place, result, effects);
+            }
+        }
+    }
+
+    /// Does one of them. `None`: it is done when its ticket completes.
+    fn do_task(
+        &mut self,
+        number: RequestNumber,
+        place: usize,
+        id: PartitionId,
+        task: PartitionTask,
+    ) -> Result<Option<TaskDone>, Reason> {
+        self.adjust_first([id]);
+        if self.catalog.topic_of(id).is_none() {
+            return Err(self.why_unknown());
+        }
+        let is_for_any_copy =
+            task == PartitionTask::TellProducers && self.catalog.has_copy(self.identity.node, id);
+        if !is_for_any_copy && self.led_elsewhere(id)?.is_some() {
+            return Err(Reason::NotLeader);
+        }
+        let partition = self.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
+        match task {
+            PartitionTask::TellProducers => Ok(Some(TaskDone::Producers(producers_of(partition)))),
+            PartitionTask::DeleteBefore(offset) => {
+                let offset = offset.unwrap_or(partition.high_watermark());
+                let log_start = partition.log_start();
+                if offset > log_start {
+                    self.store.move_log_start(id, offset, Some(ticket(number, place)))?;
+                } else if !self.store.wait_for_deletion(id, offset, ticket(number, place))? {
+                    return Ok(Some(TaskDone::LogStart(log_start)));
+                }
+                Ok(None)
+            }
+        }
+    }
+
+    /// Records of a partition of this shard are gone for good, whichever copy leads next.
+    pub(crate) fn handle_records_deleted(
+        &mut self,
+        number: RequestNumber,
+        place: usize,
+        result: Result<Appended, PartError>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let result = result.map(|moved| TaskDone::LogStart(moved.log_start)).map_err(PartError::for_broker);
+        self.handle_task_done(number, place, result, effects);
+    }
+
+    fn handle_task_done(
+        &mut self,
+        number: RequestNumber,
+        place: usize,
+        result: TaskResult,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(Waiting::LocalTasks(share)) = self.requests.get_mut(number) else {
+            unreachable!("a task was done twice");
+        };
+        share.parts[place].1 = result;
+        share.missing -= 1;
+        if share.missing == 0
+            && let Some(Waiting::LocalTasks(share)) = self.requests.remove(number)
+        {
+            let LocalTasks { shard, request, parts, .. } = share;
+            if shard == self.identity.shard {
+                self.handle_tasks_done(request, parts);
+            } else {
+                effects.push(Effect::Mail { to: shard, mail: Mail::TasksDone { request, parts } });
+            }
+        }
+    }
+
+    /// A share has arrived at the shard that gathers; answers when it was the last.
+    pub(crate) fn handle_tasks_done(&mut self, number: RequestNumber, parts: Vec<(u32, TaskResult)>) {
+        let Some(Waiting::Tasks(gather)) = self.requests.get_mut(number) else {
+            unreachable!("a share of tasks came twice");
+        };
+        gather.missing -= parts.len();
+        for (place, result) in parts {
+            gather.parts[place as usize] = result;
+        }
+        if gather.missing == 0
+            && let Some(Waiting::Tasks(TaskGather { reply, change, parts, .. })) =
+                self.requests.remove(number)
+        {
+            self.audit
+                .finish_each(change, parts.iter().map(|part| Outcome::of(part.as_ref().err().copied())));
+            self.answer_tasks(reply, parts);
+        }
+    }
+}

@@ -1,0 +1,455 @@
+//! Produce: batches to the shards that own their partitions, and one answer when all of them are durable.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringmain_access::permissions::Operation;
+use ringmain_metadata::config::MAX_MESSAGE_BYTES_LIMIT;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, ProduceOutcome, Terms, Ticket, Until};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::{ProduceLimits, TimestampType, check_produced, stamp_max_timestamp};
+use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
+
+use super::records::{RecordRules, refuse_batch};
+use super::timestamps::TimeLimits;
+use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
+use crate::host::ShardHost;
+use crate::host::congestion::Demand;
+use crate::host::connection::Connection;
+use crate::host::dispatch::Flow;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::peers::{Asking, bulk_slots};
+use crate::host::reply::{Form, Reply};
+use crate::host::requester::Requester;
+use crate::host::requests::{Waiting, of_ticket, ticket};
+use crate::host::stages::ProduceTimes;
+use crate::peer::Peer;
+
+/// A produce request of a client of this shard.
+#[derive(Debug)]
+pub(crate) struct Producing {
+    connection: ConnectionId,
+    /// Where its answer goes; nowhere with [`Acks::None`].
+    reply: Option<Reply>,
+    /// Results so far.
+    parts: Vec<ProducedPart>,
+    missing: usize,
+    /// Since when its bytes were there.
+    arrived: Mono,
+    /// It is a part of a larger request, which is answered when all of that is settled.
+    is_portion: bool,
+    /// The slots of [`Asking::BulkProduce`] that it takes for each shard to which it forwards batches.
+    bulk_slots: usize,
+}
+
+/// The batches of a request that another shard sent here.
+#[derive(Debug)]
+pub(crate) struct RemoteProduce {
+    shard: ShardId,
+    /// Its number there.
+    request: RequestNumber,
+    /// Results so far, with their places in it.
+    parts: Vec<(u32, ProducedPart)>,
+    missing: usize,
+}
+
+/// What is known of a batch at once.
+pub(crate) struct Begun {
+    /// `None`: its ticket completes when it is durable.
+    pub(crate) result: Option<Result<Appended, PartError>>,
+    pub(crate) append_time: Option<TimestampMs>,
+    pub(crate) log_start: Offset,
+}
+
+impl ShardHost {
+    /// Sends the batches of a request on their way, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form`
+    /// they are a portion of it, see [`Portions`](crate::kafka::Portions).
+    pub(crate) fn produce<'a>(
+        &mut self,
+        now: Now,
+        from: &Requester,
+        form: Option<Form>,
+        acks: Acks,
+        parts: impl Iterator<Item = ProducePart<'a>> + Clone,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let here = self.identity.shard;
+        let elsewhere = parts.clone().map(|part| (self.owner(part.partition), part.batch.len()));
+        let elsewhere = elsewhere.filter(|&(owner, _)| owner != here);
+        let (sizes, mut lanes) = (elsewhere.clone().map(|(_, bytes)| bytes), &[Asking::Produce][..]);
+        let bulk_slots = sizes.clone().max().map_or(0, |largest| {
+            let outstanding = self.connections.get(&from.connection).map_or(0, Connection::outstanding);
+            let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.identity.shards - 1));
+            let slots = bulk_slots(per_shard, outstanding);
+            // One request of each connection may always go: a stalled partition can hold all slots.
+            if slots > 0 && (outstanding > 0 || acks == Acks::None) {
+                lanes = &[Asking::BulkProduce, Asking::Produce];
+            }
+            slots
+        });
+        let mut needed = elsewhere.flat_map(|(owner, _)| lanes.iter().map(move |&lane| (owner, lane)));
+        let full = needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane));
+        drop(needed);
+        if let Some((owner, lane)) = full {
+            self.congestion.keep_turn(from.connection);
+            self.peers.stall(owner, lane, from.connection);
+            return Flow::Wait;
+        }
+        let is_portion = form.is_none();
+        let may_wait = !(is_portion && self.portions.has_waited(now.mono, from.connection));
+        let own = parts.clone().filter(|part| may_wait && self.owner(part.partition) == here);
+        let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
+        if self.must_wait_for_room(now.mono, from.connection, demand) {
+            return Flow::Wait;
+        }
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let arrived = connection.arrived();
+        if !is_portion {
+            self.stages.handle_request(now.mono, arrived);
+        }
+        let is_for_leader = form.as_ref().is_some_and(Form::is_for_leader);
+        let api = form.as_ref().and_then(Form::native_api);
+        let form = form.filter(|_| acks != Acks::None);
+        let reply = form.map(|form| Reply { key: connection.reserve_answer(), form });
+        let missing = parts.clone().count();
+        let number = self.requests.insert(Waiting::Produce(Producing {
+            connection: from.connection,
+            reply,
+            parts: vec![ProducedPart::UNHEARD; missing],
+            missing,
+            arrived,
+            is_portion,
+            bulk_slots,
+        }));
+        self.trace_received(arrived);
+        let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
+        for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
+            if is_for_leader && self.is_left_to_others(partition) {
+                self.handle_produced(now.mono, number, place, Err(Reason::NotLeader.into()));
+                continue;
+            }
+            if let Some(api) = api
+                && let Some(error) = self.refuse_records(from, &api, Operation::Write, partition)
+            {
+                self.handle_produced(now.mono, number, place, Err(error));
+                continue;
+            }
+            if !is_portion {
+                self.push_back(now.mono, from.connection, partition, batch.len());
+            }
+            let owner = self.owner(partition);
+            if owner == here || is_too_large(batch) {
+                let Begun { result, append_time, log_start } = self.produce_for_sender(
+                    now,
+                    partition,
+                    (acks, order),
+                    sender,
+                    batch,
+                    ticket(number, place),
+                );
+                if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
+                    let part = &mut producing.parts[place];
+                    (part.append_time, part.log_start) = (append_time, log_start);
+                }
+                if let Some(result) = result {
+                    self.handle_produced(now.mono, number, place, result);
+                }
+            } else {
+                let place = u32::try_from(place).expect("requests have fewer parts");
+                let (sender, batch) = (sender.cloned(), Bytes::copy_from_slice(batch));
+                forwarded.entry(owner).or_default().push(ForwardedBatch {
+                    place,
+                    partition,
+                    order,
+                    sender,
+                    batch,
+                    arrived,
+                });
+            }
+        }
+        for (owner, batches) in forwarded {
+            self.peers.handle_asked(owner, Asking::Produce);
+            self.peers.take_bulk_slots(owner, bulk_slots);
+            let mail = Mail::Produce { request: number, acks, batches, sent: now.mono };
+            effects.push(Effect::Mail { to: owner, mail });
+        }
+        Flow::Next
+    }
+
+    /// Whether another node is known to lead a partition.
+    pub(crate) fn is_left_to_others(&self, partition: PartitionId) -> bool {
+        let is_led_here = self.store.partition(partition).is_some_and(|copy| copy.is_led_here());
+        !is_led_here && matches!(self.led_elsewhere(partition), Ok(Some(_)))
+    }
+
+    /// Batches that another shard accepted for partitions of this one.
+    pub(crate) fn produce_for(
+        &mut self,
+        now: Now,
+        shard: ShardId,
+        request: RequestNumber,
+        acks: Acks,
+        batches: &[ForwardedBatch],
+        effects: &mut Effects<Mail>,
+    ) {
+        let number = self.requests.next_number();
+        let mut missing = 0;
+        let mut parts = Vec::with_capacity(batches.len());
+        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch, arrived }) in
+            batches.iter().enumerate()
+        {
+            self.trace_received(*arrived);
+            let Begun { result, append_time, log_start } = self.produce_for_sender(
+                now,
+                *partition,
+                (acks, *order),
+                sender.as_ref(),
+                batch,
+                ticket(number, place),
+            );
+            missing += usize::from(result.is_none());
+            let result = result.unwrap_or(ProducedPart::UNHEARD.result);
+            parts.push((*theirs, ProducedPart { result, append_time, log_start }));
+        }
+        if missing > 0 {
+            let waiting = Waiting::RemoteProduce(RemoteProduce { shard, request, parts, missing });
+            assert_eq!(self.requests.insert(waiting), number, "its tickets name it");
+        } else {
+            let mail = Mail::Produced { request, parts, paces: self.hot.paces(), sent: now.mono };
+            effects.push(Effect::Mail { to: shard, mail });
+        }
+    }
+
+    /// The node that leads its partition gave the records of a batch this time.
+    pub(crate) fn note_append_time(&mut self, ticket: Ticket, time: TimestampMs) {
+        let (number, place) = of_ticket(ticket);
+        let time = (time.get() >= 0).then_some(time);
+        match self.requests.get_mut(number) {
+            Some(Waiting::Produce(producing)) => producing.parts[place].append_time = time,
+            Some(Waiting::RemoteProduce(producing)) => producing.parts[place].1.append_time = time,
+            Some(Waiting::PeerProduce { append_time, .. }) => *append_time = time,
+            _ => {}
+        }
+    }
+
+    /// A batch that another node sent on, because this one leads its partition.
+    pub(crate) fn produce_for_peer(
+        &mut self,
+        now: Now,
+        peer: Peer,
+        request: u64,
+        partition: PartitionId,
+        acks: Acks,
+        batch: &[u8],
+    ) {
+        let number = self.requests.next_number();
+        let has_copy = self.catalog.copies(partition).contains(&peer.node);
+        let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
+        let Begun { result, append_time, .. } = if is_led_here {
+            self.push_back_peer(now.mono, peer, partition);
+            self.trace_received(now.mono);
+            self.produce_traced(
+                now,
+                partition,
+                (acks, Order::ByClient, Within::Nothing),
+                batch,
+                ticket(number, 0),
+            )
+        } else {
+            // It is not sent on twice: who leads is known better where the batch came from, or soon will be.
+            let result = Some(Err(Reason::NotLeader.into()));
+            Begun { result, append_time: None, log_start: Offset(-1) }
+        };
+        match result {
+            Some(result) => self.answer_peer(peer, request, append_time, result),
+            None => drop(self.requests.insert(Waiting::PeerProduce { peer, request, append_time })),
+        }
+    }
+
+    /// A batch of another shard's request is settled; tells that shard when it was the last.
+    pub(crate) fn handle_remote_produced(
+        &mut self,
+        now: Mono,
+        number: RequestNumber,
+        place: usize,
+        result: Result<Appended, PartError>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(Waiting::RemoteProduce(producing)) = self.requests.get_mut(number) else {
+            unreachable!("a batch was settled twice");
+        };
+        producing.parts[place].1.result = result;
+        producing.missing -= 1;
+        if producing.missing == 0
+            && let Some(Waiting::RemoteProduce(producing)) = self.requests.remove(number)
+        {
+            let RemoteProduce { shard, request, parts, .. } = producing;
+            let mail = Mail::Produced { request, parts, paces: self.hot.paces(), sent: now };
+            effects.push(Effect::Mail { to: shard, mail });
+        }
+    }
+
+    /// Another shard has settled its batches of a request of this shard's clients.
+    pub(crate) fn handle_produced_there(
+        &mut self,
+        now: Mono,
+        shard: ShardId,
+        number: RequestNumber,
+        parts: Vec<(u32, ProducedPart)>,
+    ) {
+        if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
+            self.peers.release_bulk_slots(shard, producing.bulk_slots);
+        }
+        for (place, part) in parts {
+            let place = place as usize;
+            let result = part.result.clone();
+            if let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) {
+                producing.parts[place] = part;
+            }
+            self.handle_produced(now, number, place, result);
+        }
+    }
+
+    /// One batch of a request of this shard's clients is settled; answers when it was the last.
+    pub(crate) fn handle_produced(
+        &mut self,
+        now: Mono,
+        number: RequestNumber,
+        place: usize,
+        result: Result<Appended, PartError>,
+    ) {
+        let Some(Waiting::Produce(producing)) = self.requests.get_mut(number) else {
+            unreachable!("a batch was settled twice");
+        };
+        producing.parts[place].result = result;
+        producing.missing -= 1;
+        if producing.missing > 0 {
+            return;
+        }
+        let Some(Waiting::Produce(producing)) = self.requests.remove(number) else { return };
+        let Producing { connection, reply, parts, arrived, is_portion, .. } = producing;
+        if is_portion {
+            self.portions.handle_settled(now, connection, parts);
+        } else if let Some(reply) = reply {
+            self.answer_produced(reply, parts, ProduceTimes { arrived, settled: now });
+        } else if parts.iter().any(|part| part.result.is_err()) {
+            // Nobody would be told: the client notices the lost connection and refreshes its metadata, as with Kafka.
+            self.connections.entry(connection).and_modify(Connection::close);
+            self.touched.push(connection);
+        }
+    }
+
+    /// Appends a batch to a partition of this shard.
+    pub(super) fn produce_here(
+        &mut self,
+        now: Now,
+        partition: PartitionId,
+        (acks, order, within): (Acks, Order, Within),
+        batch: &[u8],
+        ticket: Ticket,
+    ) -> Begun {
+        self.stages.handle_batch();
+        self.adjust_first([partition]);
+        let log_start = self.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
+        let refused = |error| Begun { result: Some(Err(error)), append_time: None, log_start };
+        let Some(topic) = self.catalog.topic_of(partition) else {
+            return refused(self.why_unknown().into());
+        };
+        if topic.is_internal() {
+            let message =
+                format!("topic {:?} is the broker's own; it can be read and not written to", topic.name);
+            return refused(PartError::because(Reason::InvalidTopicName, message));
+        }
+        let limits = ProduceLimits { batch_bytes_max: topic.batch_bytes_max() };
+        let rules = RecordRules {
+            needs_keys: topic.settings_in_force().is_compacted(),
+            times: TimeLimits::of(&topic.settings(), now.wall),
+        };
+        let checked = check_produced(batch, limits).map_err(refuse_batch);
+        let checked =
+            checked.and_then(|header| Ok((header, self.record_judge.judge(now.mono, batch, &rules)?)));
+        let (mut header, newest) = match checked {
+            Ok(checked) => checked,
+            Err(error) => return refused(error),
+        };
+        let enrolled = match within {
+            Within::Transaction(enrolled) => enrolled,
+            Within::Nothing if header.is_transactional() => {
+                let message = "the batch belongs to a transaction, and its request names no transactional id"
+                    .to_owned();
+                return refused(PartError::because(Reason::InvalidTransactionState, message));
+            }
+            Within::Nothing => None,
+        };
+        // Retention and searches go by the header, and some producers leave it open. Kafka writes it, too.
+        let mut corrected = Vec::new();
+        let has_wrong_time = rules.times.is_some() && header.max_timestamp != newest;
+        let batch = if has_wrong_time {
+            header.max_timestamp = newest;
+            corrected.extend_from_slice(batch);
+            stamp_max_timestamp(&mut corrected, newest);
+            &corrected[..]
+        } else {
+            batch
+        };
+        match self.led_elsewhere(partition) {
+            Ok(None) => {}
+            // Kafka's clients go to the leader themselves.
+            Ok(Some(_)) if order != Order::ByClient || within != Within::Nothing => {
+                return refused(Reason::NotLeader.into());
+            }
+            Ok(Some(peer)) => {
+                return match self.send_on(peer, partition, acks, batch, ticket) {
+                    Ok(unanswered) => {
+                        self.note_sent_on(now.mono, partition, header.records, batch.len(), unanswered);
+                        Begun { result: None, append_time: None, log_start }
+                    }
+                    Err(code) => refused(code.into()),
+                };
+            }
+            Err(code) => return refused(code.into()),
+        }
+        if acks == Acks::All
+            && let Some(error) = self.refuse_where_stuck(partition)
+            && let Some(error) = self.unless_stored(partition, &header, error)
+        {
+            return refused(error);
+        }
+        let needed = topic.min_insync_replicas();
+        if acks == Acks::All && needed > 1 {
+            let in_sync = self.copies_in_sync(now.mono, partition);
+            if in_sync < needed as usize {
+                let never = topic.in_sync_problem().map(PartError::never_enough_copies);
+                let error = never.unwrap_or_else(|| PartError::too_few_copies(in_sync, needed));
+                if let Some(error) = self.unless_stored(partition, &header, error) {
+                    return refused(error);
+                }
+            }
+        }
+        let append_time = match topic.settings().timestamp_type {
+            TimestampType::CreateTime => None,
+            TimestampType::LogAppendTime => Some(now.wall),
+        };
+        let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
+        let terms = Terms { until, newcomers: order.newcomers(), enrolled };
+        let (bytes, batch) = (batch.len(), (&header, batch));
+        let result = match self.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
+            ProduceOutcome::Waiting => {
+                self.note_written(now.mono, partition, header.records, bytes);
+                None
+            }
+            ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),
+            ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.refuse_without_room())),
+            ProduceOutcome::Refused(code) => Some(Err(code.into())),
+        };
+        Begun { result, append_time, log_start }
+    }
+}
+
+/// Whether no topic takes a batch. Any shard may refuse it then, and none is sent a copy.
+pub(crate) const fn is_too_large(batch: &[u8]) -> bool {
+    batch.len() > MAX_MESSAGE_BYTES_LIMIT as usize
+}

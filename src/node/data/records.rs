@@ -1,0 +1,261 @@
+//! Whether a topic takes the records of a produced batch: consumers must be able to read every one of them, and each has to keep
+//! the rules of its topic.
+
+use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchError, BatchHeader, RecordCheck, RecordFacts};
+use ringmain_wire::ids::TimestampMs;
+
+use super::timestamps::{TimeLimits, WrongTime};
+use super::{PartError, RefusedRecord};
+use crate::hot::keys::Sample;
+use crate::traces::Sieve;
+
+/// More are counted and not named: what is told of a batch takes no more memory than a small one.
+const REFUSED_NAMED_MAX: usize = 1_000;
+/// Nor is more than one named for so many bytes of the batch: a request may have a hundred thousand small ones with hundreds of records.
+const BYTES_PER_NAMED: usize = 32;
+/// Records seldom compress better than that.
+const USUAL_RATIO: usize = 16;
+/// Bytes that all batches which arrive together may decompress to beyond that: a small request of hostile ones would hold up a shard
+/// for seconds.
+const SPARE_BYTES: usize = 16 << 20;
+
+/// What a topic asks of each record.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordRules {
+    /// It keeps the last record of each key.
+    pub(super) needs_keys: bool,
+    /// None where the broker gives records their time.
+    pub(super) times: Option<TimeLimits>,
+}
+
+/// Judges the records of one batch after the other.
+#[derive(Debug, Default)]
+pub(crate) struct RecordJudge {
+    check: RecordCheck,
+    sample: Sample,
+    /// When the last batch came, and what those that came then have left of [`SPARE_BYTES`].
+    spare: Option<(Mono, usize)>,
+    /// Keeps the records whose traces are recorded.
+    pub(super) sieve: Sieve,
+}
+
+/// What is wrong with a record that can be read.
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    /// Consumers pass over records whose offset they have had.
+    Place {
+        offset_delta: u32,
+    },
+    Key,
+    Time(WrongTime),
+}
+
+/// Records that can be read and are not taken.
+#[derive(Debug)]
+struct Refused {
+    named: Vec<RefusedRecord>,
+    named_max: usize,
+    count: usize,
+    /// One of them at least has a time that the topic does not take.
+    by_time: bool,
+}
+
+impl RecordJudge {
+    /// Some keys of the batch that was judged last.
+    pub(crate) fn sample(&self) -> &Sample {
+        &self.sample
+    }
+
+    /// Reads over the records of a batch whose header and checksum are right, and that came at `now`. Gives the newest time among
+    /// them.
+    ///
+    /// # Errors
+    /// When they are not what the header says, cannot be read, or some of them do not keep the rules: these are named.
+    pub(super) fn judge(
+        &mut self,
+        now: Mono,
+        batch: &[u8],
+        rules: &RecordRules,
+    ) -> Result<TimestampMs, PartError> {
+        let spare_bytes = self.spare.filter(|(since, _)| *since == now).map_or(SPARE_BYTES, |(_, left)| left);
+        let usual_bytes = batch.len().saturating_mul(USUAL_RATIO);
+        let bytes_max = (usual_bytes + spare_bytes).min(DECOMPRESSED_BYTES_MAX);
+        let mut refused = Refused::of(batch);
+        self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
+        let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
+            self.sample.offer(record.place, whole.key, whole.value);
+            self.sieve.look(record.place, &whole.headers);
+            if let Some(fault) = rules.find_fault(record) {
+                refused.add(record.place, fault);
+            }
+        });
+        let is_too_large = matches!(newest, Err(BatchError::Decompressed { .. }));
+        let taken_bytes = if is_too_large { bytes_max } else { self.check.decompressed_bytes() };
+        self.spare = Some((now, spare_bytes - taken_bytes.saturating_sub(usual_bytes).min(spare_bytes)));
+        match newest {
+            Ok(newest) => refused.into_error().map_or(Ok(newest), Err),
+            // Alone it may be taken.
+            Err(_) if is_too_large && spare_bytes < SPARE_BYTES => Err(Reason::OverBudget.into()),
+            Err(error) => Err(refuse_batch(error)),
+        }
+    }
+}
+
+impl RecordRules {
+    #[inline]
+    fn find_fault(&self, record: RecordFacts) -> Option<Fault> {
+        let RecordFacts { place, offset_delta, timestamp, has_key } = record;
+        if offset_delta != place {
+            return Some(Fault::Place { offset_delta });
+        }
+        if self.needs_keys && !has_key {
+            return Some(Fault::Key);
+        }
+        self.times.as_ref()?.refuse(timestamp).map(Fault::Time)
+    }
+}
+
+impl Fault {
+    fn explain(self, record: u32) -> String {
+        match self {
+            Self::Place { offset_delta } => {
+                format!("record {record} of the batch says that it is record {offset_delta}")
+            }
+            Self::Key => BatchError::KeyMissing { record }.to_string(),
+            Self::Time(time) => time.to_string(),
+        }
+    }
+}
+
+impl Refused {
+    fn of(batch: &[u8]) -> Self {
+        let named_max = (batch.len() / BYTES_PER_NAMED).clamp(1, REFUSED_NAMED_MAX);
+        Self { named: Vec::new(), named_max, count: 0, by_time: false }
+    }
+
+    #[cold]
+    fn add(&mut self, place: u32, fault: Fault) {
+        self.count += 1;
+        self.by_time |= matches!(fault, Fault::Time(_));
+        if self.named.len() < self.named_max {
+            self.named.push(RefusedRecord { place, reason: fault.explain(place) });
+        }
+    }
+
+    fn into_error(self) -> Option<PartError> {
+        let reason = &self.named.first()?.reason;
+        let message = match self.count - 1 {
+            0 => reason.clone(),
+            others => format!("{reason}; {others} more are refused"),
+        };
+        let code = if self.by_time { Reason::InvalidTimestamp } else { Reason::InvalidBatch };
+        Some(PartError { records: self.named, ..PartError::because(code, message) })
+    }
+}
+
+/// The border between what the batch format says and what clients are told.
+pub(super) fn refuse_batch(error: BatchError) -> PartError {
+    let code = match error {
+        BatchError::Crc { .. } => Reason::CorruptBatch,
+        // Java's producer then sends its records in smaller batches.
+        BatchError::TooLarge { .. } | BatchError::Decompressed { .. } => Reason::MessageTooLarge,
+
+        _ => Reason::InvalidBatch,
+    };
+    PartError::because(code, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::config::TopicSettings;
+    use ringmain_wire::batch::{BatchBuilder, Codec};
+
+    use super::*;
+
+    const NOW: i64 = 1_000_000;
+    const TAKES_ALL: RecordRules = RecordRules { needs_keys: false, times: None };
+
+    /// Records of these times, every one with a key where `has_key` says so.
+    fn batch(codec: Codec, times: &[i64], has_key: impl Fn(usize) -> bool) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(codec);
+        for (place, &time) in times.iter().enumerate() {
+            let key = has_key(place).then_some(&b"k"[..]);
+            builder.append(TimestampMs(time), key, Some(b"v"), &[]);
+        }
+        builder.finish().unwrap().to_vec()
+    }
+
+    fn places(error: &PartError) -> Vec<u32> {
+        error.records.iter().map(|record| record.place).collect()
+    }
+
+    #[test]
+    fn the_newest_time_is_that_of_the_records() {
+        for codec in Codec::ALL {
+            let batch = batch(codec, &[5, 9, -1, 7], |_| false);
+            assert_eq!(
+                RecordJudge::default().judge(Mono(1), &batch, &TAKES_ALL),
+                Ok(TimestampMs(9)),
+                "{codec}"
+            );
+        }
+    }
+
+    #[test]
+    fn every_record_that_is_refused_is_named() {
+        let settings = TopicSettings { timestamp_after_max_ms: 100, ..TopicSettings::default() };
+        let times = TimeLimits::of(&settings, TimestampMs(NOW));
+        let mut judge = RecordJudge::default();
+        let mut refused = |rules, times: &[i64]| {
+            judge.judge(Mono(1), &batch(Codec::Lz4, times, |place| place != 1), &rules).unwrap_err()
+        };
+        let keyless = refused(RecordRules { needs_keys: true, times }, &[0, 0, 0]);
+        assert_eq!((keyless.reason, places(&keyless)), (Reason::InvalidBatch, vec![1]));
+        assert_eq!(keyless.message.as_ref(), Some(&keyless.records[0].reason));
+        let both = refused(RecordRules { needs_keys: true, times }, &[0, NOW, NOW + 101]);
+        assert_eq!((both.reason, places(&both)), (Reason::InvalidTimestamp, vec![1, 2]));
+    }
+
+    #[test]
+    fn no_more_records_are_named_than_fit_an_answer() {
+        let rules = RecordRules { needs_keys: true, times: None };
+        let refused = |codec| {
+            let batch = batch(codec, &vec![0; 5 * REFUSED_NAMED_MAX], |_| false);
+            let error = RecordJudge::default().judge(Mono(1), &batch, &rules).unwrap_err();
+            let message = error.message.unwrap();
+            assert!(message.ends_with("; 4999 more are refused"), "{message}");
+            (error.records.len(), batch.len())
+        };
+        assert_eq!(refused(Codec::None).0, REFUSED_NAMED_MAX);
+        let (named, batch_bytes) = refused(Codec::Zstd);
+        assert!((1..=batch_bytes / BYTES_PER_NAMED).contains(&named), "{named} of {batch_bytes} bytes");
+    }
+
+    #[test]
+    fn what_arrives_together_decompresses_to_no_more_than_a_shard_has_time_for() {
+        let bomb = |value_bytes| {
+            let mut builder = BatchBuilder::new(Codec::Zstd);
+            builder.append(TimestampMs(0), None, Some(&vec![0; value_bytes]), &[]);
+            builder.finish().unwrap()
+        };
+        let (large, larger) = (bomb(SPARE_BYTES / 2), bomb(SPARE_BYTES + (1 << 20)));
+        let mut judge = RecordJudge::default();
+        let mut code =
+            |now, batch: &[u8]| judge.judge(Mono(now), batch, &TAKES_ALL).err().map(|error| error.reason);
+        assert_eq!(code(1, &larger), Some(Reason::MessageTooLarge));
+        assert_eq!(code(2, &large), None);
+        assert_eq!(code(2, &large), None, "less than is spare, with what is usual");
+        assert_eq!(code(2, &large), Some(Reason::OverBudget), "it is sent again");
+        assert_eq!(code(3, &large), None);
+        let mut builder = BatchBuilder::new(Codec::Lz4);
+        (0..40_000_u32).for_each(|number| {
+            builder.append(TimestampMs(0), None, Some(&number.wrapping_mul(0x9e37_79b9).to_le_bytes()), &[]);
+        });
+        let usual = builder.finish().unwrap();
+        assert_eq!(code(4, &larger), Some(Reason::MessageTooLarge));
+        assert_eq!(code(4, &usual), None, "others do not suffer from that");
+    }
+}

@@ -1,0 +1,406 @@
+//! What waits for segments to be read, and what becomes of it when they are.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::with_records;
+use ringmain_shard::store::{Found, Read, ReadCompletion};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::Offset;
+
+use super::FetchPart;
+use crate::host::ShardHost;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::requests::{FetchReading, LocalFetch, Waiting, of_ticket, ticket};
+
+/// Set aside for a read at the least: what it gives is a batch, however little is wanted.
+const SET_ASIDE_BYTES_MIN: usize = 1024 * 1024;
+
+/// Where a part of a fetch has met only batches without records.
+struct Gap {
+    number: RequestNumber,
+    place: usize,
+    /// It begins behind them now.
+    part: FetchPart,
+    batches: Bytes,
+    room: usize,
+}
+
+impl FetchReading {
+    /// What is set aside of the memory that may be lent, until it is known how much was found.
+    fn set_aside_bytes(&self) -> usize {
+        self.here.bytes_max.max(SET_ASIDE_BYTES_MIN)
+    }
+}
+
+impl ShardHost {
+    /// Whether the records that a part of a fetch wants next lie only in a segment.
+    pub(crate) fn lies_in_segment(&self, part: &FetchPart) -> bool {
+        self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
+            && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)
+    }
+
+    /// Reads the given parts of a share out of segments, each its part of `room`, in bytes.
+    pub(crate) fn read_segments(
+        &mut self,
+        here: LocalFetch,
+        places: &[usize],
+        room: usize,
+        effects: &mut Effects<Mail>,
+    ) {
+        let room = room / places.len();
+        let wanted: Vec<(usize, FetchPart)> =
+            places.iter().map(|&place| (place, here.parts[place].1)).collect();
+        let forgotten = wanted.iter().map(|(place, part)| (*place, self.last_forgotten(part))).collect();
+        let reading = FetchReading { here, found: BTreeMap::new(), forgotten, missing: 0, room };
+        self.lending.lend(reading.set_aside_bytes());
+        let number = self.requests.insert(Waiting::FetchReading(reading));
+        for (place, part) in wanted {
+            self.read_segment_for(number, place, part, room, effects);
+        }
+        // Where no read has begun, no other call comes.
+        if let Some(reading) = self.take_read(number) {
+            self.hand_over(&reading.here, &reading.found, effects);
+        }
+    }
+
+    fn read_segment_for(
+        &mut self,
+        number: RequestNumber,
+        place: usize,
+        part: FetchPart,
+        room: usize,
+        effects: &mut Effects<Mail>,
+    ) {
+        let bytes_max = room.min(part.bytes_max as usize);
+        let FetchPart { partition, offset, .. } = part;
+        let started = self.store.read_segment(ticket(number, place), partition, offset, bytes_max, effects);
+        if let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number) {
+            match started {
+                Ok(()) => reading.missing += 1,
+                Err(code) => drop(reading.found.insert(place, Err(code))),
+            }
+        }
+    }
+
+    /// A read has ended.
+    pub(crate) fn handle_segment_read(
+        &mut self,
+        now: Mono,
+        read: ReadCompletion,
+        effects: &mut Effects<Mail>,
+    ) {
+        let ReadCompletion { ticket, base, result } = read;
+        let (number, place) = of_ticket(ticket);
+        match self.requests.get_mut(number) {
+            Some(Waiting::FetchReading(reading)) => {
+                reading.missing -= 1;
+                let part = &mut reading.here.parts[place].1;
+                match result {
+                    Ok(Found::Batches(batches)) => {
+                        let (shown, end) = with_records(batches.clone(), part.offset);
+                        if shown.is_empty() && end > part.offset {
+                            part.offset = end;
+                            let gap = Gap { number, place, part: *part, batches, room: reading.room };
+                            self.read_behind(gap, effects);
+                        } else {
+                            reading.found.insert(place, Ok(shown));
+                        }
+                    }
+                    // Whether the offset is still there is asked before anything is answered.
+                    Ok(Found::Moved) => drop(reading.found.insert(place, Ok(Bytes::new()))),
+                    Ok(other) => unreachable!("wanted batches and found {other:?}"),
+                    Err(code) => drop(reading.found.insert(place, Err(code))),
+                }
+                self.finish_fetch_reading(now, number, effects);
+            }
+            Some(Waiting::TimeSearch(_)) => self.handle_time_found(number, base, result, effects),
+            Some(Waiting::Truncation { .. }) => self.handle_batch_found(number, result, effects),
+            Some(&mut Waiting::GroupsRead(partition)) => {
+                self.requests.remove(number);
+                self.handle_groups_read(partition, result);
+            }
+            Some(Waiting::ForTransaction(_)) => self.handle_read_for_transaction(number, result),
+            other => unreachable!("a read ended that nobody waits for: {other:?}"),
+        }
+    }
+
+    /// A part of a fetch goes on behind what compaction has left no record of.
+    fn read_behind(&mut self, gap: Gap, effects: &mut Effects<Mail>) {
+        let Gap { number, place, part, batches, room } = gap;
+        if self.lies_in_segment(&part) {
+            return self.read_segment_for(number, place, part, room, effects);
+        }
+        let is_at_end = self.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
+        // Our own clients count on from such batches, and so learn that they have come to the end. Kafka's ask again, or read again what they had.
+        if is_at_end
+            && !part.from_leader
+            && let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number)
+        {
+            reading.found.insert(place, Ok(batches));
+        }
+    }
+
+    fn finish_fetch_reading(&mut self, now: Mono, number: RequestNumber, effects: &mut Effects<Mail>) {
+        let Some(FetchReading { here, found, .. }) = self.take_read(number) else { return };
+        if !found.is_empty() {
+            self.hand_over(&here, &found, effects);
+        } else if here.is_called_off() {
+            self.serve_without_waiting(here, effects);
+        } else {
+            // What follows the gaps lies in memory, or is still to come.
+            self.fetch_here(now, here, effects);
+        }
+    }
+
+    /// A share of a fetch all of whose reads have ended.
+    fn take_read(&mut self, number: RequestNumber) -> Option<FetchReading> {
+        let is_over = matches!(self.requests.get_mut(number), Some(Waiting::FetchReading(reading)) if reading.missing == 0);
+        let Some(Waiting::FetchReading(mut reading)) =
+            is_over.then(|| self.requests.remove(number)).flatten()
+        else {
+            return None;
+        };
+        self.lending.give_back(reading.set_aside_bytes());
+        for (place, forgotten) in &reading.forgotten {
+            // It may have records of which nobody knows any more that they are aborted. Its reader asks again.
+            if self.last_forgotten(&reading.here.parts[*place].1) != *forgotten
+                && let Some(Ok(batches)) = reading.found.get_mut(place)
+            {
+                batches.clear();
+            }
+        }
+        Some(reading)
+    }
+
+    fn last_forgotten(&self, part: &FetchPart) -> Option<Offset> {
+        self.store.partition(part.partition)?.transactions().last_forgotten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::placement::owner;
+    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_shard::partition::Partition;
+    use ringmain_shard::partition::tail::LogPlace;
+    use ringmain_wal::group::{Generation, Sequence};
+    use ringmain_wal::names::segment_file_name;
+    use ringmain_wal::state::SegmentExtent;
+    use ringmain_wire::batch::{BatchBuilder, BatchHeader, Batches, Codec, blank, stamp};
+    use ringmain_wire::ids::{
+        LeaderEpoch, Offset, PartitionId, PartitionIndex, ShardId, TimestampMs, TopicId,
+    };
+    use ringmain_wire::kafka::fetch::{
+        FetchPartition, FetchRequest as KafkaRequest, FetchResponse as KafkaResponse, FetchTopic,
+        PartitionData,
+    };
+    use ringmain_wire::kafka::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+    use ringmain_wire::kafka::{Records, Request, Response, frame as kafka_frame};
+    use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
+    use ringmain_wire::native::messages::{FetchPart as NativePart, FetchRequest, FetchResponse};
+
+    use super::*;
+    use crate::host::testing::{TestNode, config, request};
+
+    const TOPIC: TopicId = TopicId([1; 16]);
+    const EPOCH: LeaderEpoch = LeaderEpoch(1);
+
+    fn record(offset: i64) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.append(TimestampMs(1_000), Some(b"key"), Some(b"value"), &[]);
+        let mut batch = builder.finish().unwrap().to_vec();
+        stamp(&mut batch, Offset(offset), EPOCH);
+        batch
+    }
+
+    fn gap(base: i64, end: i64) -> Vec<u8> {
+        blank(Offset(base), Offset(end), EPOCH).to_vec()
+    }
+
+    /// A node with one partition, which consists of these segments.
+    fn node(segments: &[&[Vec<u8>]]) -> TestNode {
+        node_of((1, 1), segments)
+    }
+
+    /// A node of so many shards and partitions; the first partition consists of these segments.
+    fn node_of((shards, partitions): (u16, u32), segments: &[&[Vec<u8>]]) -> TestNode {
+        let id = PartitionId::new(TOPIC, PartitionIndex(0));
+        let mut partition = Partition::new(id, EPOCH);
+        let place = LogPlace { generation: Generation(1), sequence: Sequence(1) };
+        let mut files = BTreeMap::new();
+        for batches in segments {
+            let base = partition.end();
+            for batch in *batches {
+                partition.appended(&BatchHeader::parse(batch).unwrap(), place);
+                partition.frozen(batch.clone().into(), None, batch.len(), TimestampMs(0));
+            }
+            partition.advance(partition.end());
+            let contents = batches.concat();
+            partition.close_segment();
+            partition.settled(SegmentExtent {
+                base,
+                end: partition.end(),
+                bytes: contents.len() as u64,
+                created: TimestampMs(0),
+                max_timestamp: TimestampMs(0),
+                revision: 0,
+                shared: None,
+            });
+            files.insert(segment_file_name(id, base), contents);
+        }
+        partition.state_logging(place);
+        partition.state_logged(place, partition.end(), 0);
+        partition.evict(place);
+        let mut of_shards: Vec<_> = (0..shards).map(|shard| config(ShardId(shard), shards)).collect();
+        of_shards[usize::from(owner(id, shards).get())].partitions.push(partition);
+        let mut node = TestNode::of(of_shards.into_iter().map(ShardHost::new).collect());
+        node.files = files;
+        node.apply(&Change::CreateTopic {
+            id: TOPIC,
+            name: "orders".to_owned(),
+            partitions,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        node
+    }
+
+    /// The offsets that each batch takes, and how many records are in it.
+    fn told(batches: &[u8]) -> Vec<(i64, i64, u32)> {
+        let headers = Batches::new(batches).map(|batch| batch.unwrap().0);
+        headers.map(|header| (header.base_offset.get(), header.next_offset().get(), header.records)).collect()
+    }
+
+    fn ask_kafka(node: &mut TestNode, fetch_offset: i64) -> ConnectionId {
+        ask_kafka_for(node, 0, &[(0, fetch_offset)])
+    }
+
+    /// Asks a shard for partitions from these offsets on.
+    fn ask_kafka_for(node: &mut TestNode, shard: usize, wanted: &[(i32, i64)]) -> ConnectionId {
+        let connection = node.connect(shard, Listener::Kafka);
+        let part = |&(partition, fetch_offset): &(i32, i64)| FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let partitions = wanted.iter().map(part).collect();
+        let topic = FetchTopic { topic: "orders", partitions, ..Default::default() };
+        let wanted =
+            KafkaRequest { max_wait_ms: 500, min_bytes: 1, topics: vec![topic], ..Default::default() };
+        node.send(connection, &wanted.encode(7, "test", 12).into_bytes());
+        connection
+    }
+
+    fn answer_of_kafka(node: &mut TestNode, connection: ConnectionId) -> Option<Vec<(i64, i64, u32)>> {
+        let sent = node.take_sent(connection);
+        let answer = sent.get(kafka_frame::SIZE_BYTES..)?;
+        let (_, answer) = KafkaResponse::decode(answer, 12).unwrap();
+        let told_of = |part: &PartitionData<'_>| match part.records {
+            Records::Within(records) => told(records),
+            Records::Apart(_) => panic!("{part:?}"),
+        };
+        Some(answer.responses[0].partitions.iter().flat_map(told_of).collect())
+    }
+
+    fn ask_native(node: &mut TestNode, offset: i64) -> Vec<(i64, i64, u32)> {
+        let connection = node.greet(0);
+        node.take_sent(connection);
+        let part = NativePart {
+            topic: TOPIC,
+            partition: PartitionIndex(0),
+            offset: Offset(offset),
+            bytes_max: 1 << 20,
+            leader_epoch: LeaderEpoch(-1),
+        };
+        let wanted = FetchRequest { wait_ms_max: 500, bytes_min: 1, bytes_max: 1 << 20, parts: vec![part] };
+        node.send(connection, &request(Api::Fetch, &wanted, &[]));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("an answer at once");
+        let response: FetchResponse = frame::decode(answer.body).unwrap();
+        assert_eq!(response.parts[0].error, 0);
+        told(answer.payload)
+    }
+
+    #[test]
+    fn behind_a_gap_of_any_length_readers_get_the_next_records() {
+        let mut node = node(&[
+            &[record(0), gap(1, 5)],
+            &[gap(5, 6), gap(6, 9)],
+            &[gap(9, 12)],
+            &[gap(12, 13), record(13), gap(14, 15), record(15), gap(16, 20)],
+            &[record(20)],
+        ]);
+        for (offset, expected) in [
+            (0, vec![(0, 1, 1)]),
+            (1, vec![(13, 14, 1), (15, 16, 1)]),
+            (7, vec![(13, 14, 1), (15, 16, 1)]),
+            (14, vec![(15, 16, 1)]),
+            (16, vec![(20, 21, 1)]),
+        ] {
+            let connection = ask_kafka(&mut node, offset);
+            assert_eq!(answer_of_kafka(&mut node, connection), Some(expected.clone()), "Kafka from {offset}");
+            assert_eq!(ask_native(&mut node, offset), expected, "from {offset}");
+        }
+    }
+
+    #[test]
+    fn in_a_gap_at_the_end_a_fetch_waits_for_the_next_record() {
+        let mut node = node(&[&[record(0), gap(1, 5)], &[gap(5, 8)]]);
+        assert_eq!(ask_native(&mut node, 1), [(5, 8, 0)], "this client counts on from there");
+        let connection = ask_kafka(&mut node, 1);
+        node.pass(Duration::from_millis(499));
+        assert_eq!(answer_of_kafka(&mut node, connection), None);
+        node.pass(Duration::from_millis(1));
+        assert_eq!(answer_of_kafka(&mut node, connection), Some(Vec::new()));
+    }
+    #[test]
+    fn a_gap_at_the_end_keeps_no_records_of_other_shards_waiting() {
+        let other = |index: &i32| owner(PartitionId::new(TOPIC, PartitionIndex(*index as u32)), 2);
+        for shard in 0..2 {
+            let mut node = node_of((2, 8), &[&[record(0), gap(1, 5)], &[gap(5, 8)]]);
+            let index = (1..8).find(|index| other(index) != other(&0)).expect("both shards have some");
+            let batch = record(0);
+            let part = PartitionProduceData { index, records: Records::Within(&batch) };
+            let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
+            let produce =
+                ProduceRequest { acks: 1, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
+            let producer = node.connect(0, Listener::Kafka);
+            node.send(producer, &produce.encode(7, "test", 11).into_bytes());
+            let connection = ask_kafka_for(&mut node, shard, &[(0, 1), (index, 0)]);
+            assert_eq!(answer_of_kafka(&mut node, connection), Some(vec![(0, 1, 1)]), "asked shard {shard}");
+        }
+    }
+
+    #[test]
+    fn a_partition_in_memory_and_one_in_segments_take_turns_under_a_cap() {
+        let records: Vec<_> = (0..30).map(record).collect();
+        let mut node = node_of((1, 2), &[&records]);
+        let (batch, connection) = (record(0), node.connect(0, Listener::Kafka));
+        let part = PartitionProduceData { index: 1, records: Records::Within(&batch) };
+        let topic = TopicProduceData { name: "orders", partition_data: vec![part], ..Default::default() };
+        let produce = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
+        (0..30).for_each(|_| node.send(connection, &produce.encode(7, "test", 11).into_bytes()));
+        node.take_sent(connection);
+        let part =
+            |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
+        let topic = FetchTopic { topic: "orders", partitions: vec![part(0), part(1)], ..Default::default() };
+        let max_bytes = i32::try_from(10 * batch.len()).unwrap();
+        let fetch = KafkaRequest { max_bytes, topics: vec![topic], ..Default::default() };
+        for expected in [[10, 0], [0, 10], [10, 0]] {
+            node.send(connection, &fetch.encode(7, "test", 12).into_bytes());
+            let sent = node.take_sent(connection);
+            let (_, response) = KafkaResponse::decode(&sent[kafka_frame::SIZE_BYTES..], 12).unwrap();
+            let batches = |part: &PartitionData<'_>| match part.records {
+                Records::Within(records) => told(records).len(),
+                Records::Apart(_) => panic!("{part:?}"),
+            };
+            assert_eq!(response.responses[0].partitions.iter().map(batches).collect::<Vec<_>>(), expected);
+        }
+    }
+}

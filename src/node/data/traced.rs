@@ -1,0 +1,107 @@
+//! What a shard that exports spans tells its [`Traces`] of batches and fetches. On any other shard each of these is one comparison.
+
+use bytes::Bytes;
+use ringmain_shard::partition::Partition;
+use ringmain_shard::store::{Appended, Ticket};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::native::messages::Counter;
+
+use super::produce::Begun;
+use super::{Acks, FetchPart, Order, PartError, Within};
+use crate::host::ShardHost;
+use crate::traces::{self, Outlet, Progress, Traces};
+
+impl ShardHost {
+    /// Its spans go there, if anywhere.
+    pub fn set_traces(&mut self, outlet: Option<Outlet>) {
+        self.traces = outlet.map(|outlet| Box::new(Traces::new(self.identity.shard, outlet)));
+    }
+
+    /// The batches that are produced next have been on this node since then.
+    pub(crate) fn trace_received(&mut self, received: Mono) {
+        if let Some(traces) = &mut self.traces {
+            traces.received = received;
+        }
+    }
+
+    /// What that was told last, for a batch that is put aside.
+    pub(crate) fn traced_since(&self) -> Mono {
+        self.traces.as_ref().map(|traces| traces.received).unwrap_or_default()
+    }
+
+    /// [`produce_here`](Self::produce_here), and the sampled records of the batch are followed.
+    pub(super) fn produce_traced(
+        &mut self,
+        now: Now,
+        partition: PartitionId,
+        terms: (Acks, Order, Within),
+        batch: &[u8],
+        ticket: Ticket,
+    ) -> Begun {
+        let Some(traces) = &mut self.traces else {
+            return self.produce_here(now, partition, terms, batch, ticket);
+        };
+        traces.open(now.mono, &mut self.record_judge.sieve);
+        let end_before = self.store.partition(partition).map(Partition::end);
+        let begun = self.produce_here(now, partition, terms, batch, ticket);
+        if !self.traces.as_mut().is_some_and(|traces| traces.close(&mut self.record_judge.sieve)) {
+            return begun;
+        }
+        let header = BatchHeader::parse(batch).expect("its records were read");
+        let is_waiting = begun.result.is_none();
+        let is_forwarded = is_waiting && self.is_left_to_others(partition);
+        let log = self.store.partition(partition).filter(|log| is_waiting && Some(log.end()) != end_before);
+        let appended = log.filter(|_| !is_forwarded).map(|log| {
+            let base_offset = Offset(log.end().get() - i64::from(header.records));
+            (base_offset, log.leader_epoch())
+        });
+        let topic = self.catalog.topic_of(partition).map_or("", |topic| &topic.name);
+        if let Some(traces) = &mut self.traces {
+            let begun = traces::Begun { ticket, topic, partition, header, appended, is_forwarded };
+            traces.handle_begun(now.mono, &mut self.record_judge.sieve, &begun);
+        }
+        if let Some(result) = &begun.result {
+            self.trace_settled(now.mono, ticket, result);
+        }
+        begun
+    }
+
+    /// Writes may have completed, here or on other nodes.
+    pub(crate) fn trace_progress(&mut self, now: Mono) {
+        let Some(traces) = &mut self.traces else { return };
+        traces.handle_progress(now, |partition| {
+            let log = self.store.partition(partition)?;
+            Some(if log.is_replicated() {
+                // What a later leader commits at that offset may be something else.
+                let replicated = log.is_led_here().then(|| log.high_watermark());
+                Progress { written: log.durable().offset, replicated }
+            } else {
+                Progress { written: log.high_watermark(), replicated: None }
+            })
+        });
+    }
+
+    /// It is known what became of a batch.
+    pub(crate) fn trace_settled(&mut self, now: Mono, ticket: Ticket, result: &Result<Appended, PartError>) {
+        if let Some(traces) = &mut self.traces {
+            traces.handle_settled(now, ticket, result.as_ref().copied().map_err(|error| error.reason));
+        }
+    }
+
+    /// A fetch is given these batches of a partition.
+    pub(super) fn trace_fetched(&mut self, part: &FetchPart, batches: &[Bytes]) {
+        if let Some(traces) = &mut self.traces
+            && !batches.is_empty()
+        {
+            traces.handle_fetched(self.stages.event_began(), part.partition, part.offset, batches);
+        }
+    }
+
+    /// What became of its spans.
+    pub(crate) fn trace_counters(&self) -> impl Iterator<Item = Counter> {
+        let counters = self.traces.iter().flat_map(|traces| traces.counters());
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+}

@@ -1,0 +1,312 @@
+//! Questions about groups: from a client's shard to their coordinators, and the answers back.
+
+use bytes::Bytes;
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_coordinators::groups::{
+    Allowance, Answer, Coordinator, GroupError, ListGroups, Request, Ticket, Topics, partition_of,
+};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Now;
+use ringmain_wire::batch::Marker;
+use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
+use ringmain_wire::native::transactions::TransactionErrorCode;
+use ringmain_wire::peer::TransactionAnswer;
+
+use super::list::{GroupList, Reader};
+use super::post::GroupPost;
+use super::seat::Seat;
+use super::several::SeveralAnswers;
+use super::{Asker, GROUPS_BYTES_MAX, audit};
+use crate::host::ShardHost;
+use crate::host::audit::PendingChange;
+use crate::host::dispatch::Flow;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::permissions::Judge;
+use crate::host::reply::{Form, Reply};
+use crate::host::requester::Requester;
+use crate::host::requests::Waiting;
+use crate::native;
+
+/// How much is asked about several groups before anything else happens, in steps.
+const FIRST_STEPS: usize = 64;
+
+/// Answers that somebody waits for.
+#[derive(Debug)]
+pub(crate) enum GroupGather {
+    /// To one question; from another node it comes as a frame for the client.
+    One { reply: Reply, original: Option<Original>, change: PendingChange },
+    /// To one for each of several groups.
+    Several(SeveralAnswers),
+    /// A list, from all coordinators.
+    List(GroupList),
+}
+
+/// A native request as its client has put it.
+#[derive(Clone, Debug)]
+pub(crate) struct Original {
+    pub(crate) form: native::Form,
+    pub(crate) body: Bytes,
+}
+
+/// Questions that a log is needed for which is not there yet.
+#[derive(Debug, Default)]
+pub(super) struct TopicCreation {
+    pub(super) questions: Vec<(RequestNumber, u32, Request)>,
+    /// A client looks for a coordinator, of whom it is told once there is a log.
+    pub(super) is_wanted: bool,
+    /// The controller was asked to create the topic.
+    pub(super) is_asked: bool,
+    /// It has answered.
+    pub(super) is_decided: bool,
+}
+
+impl ShardHost {
+    /// Asks a coordinator for a client of this shard, wherever it is. One on another node is asked only where there is an `original`:
+    /// Kafka's clients go there themselves.
+    pub(crate) fn ask_group(
+        &mut self,
+        now: Now,
+        from: &Requester,
+        form: Form,
+        request: Request,
+        original: Option<Original>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        if matches!(request, Request::List(_)) && !self.groups.lists.begin(from.connection) {
+            return Flow::Wait;
+        }
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let reply = Reply { key: connection.reserve_answer(), form };
+        if let Request::List(ListGroups { prefix, .. }) = request {
+            self.begin_list(now, Reader::Client(reply), prefix, original);
+        } else {
+            let change = PendingChange::begin(self, from, || audit::describe(&request));
+            self.ask_group_for(now, reply, request, original, change, effects);
+        }
+        Flow::Next
+    }
+
+    /// The same about one group, where the answer has its place already.
+    pub(crate) fn ask_group_for(
+        &mut self,
+        now: Now,
+        reply: Reply,
+        request: Request,
+        original: Option<Original>,
+        change: PendingChange,
+        effects: &mut Effects<Mail>,
+    ) {
+        let number = self.requests.insert(Waiting::Groups(GroupGather::One { reply, original, change }));
+        self.route_question(now, number, 0, request, effects);
+    }
+
+    /// A marker is committed in a partition of this shard that keeps groups. Who waits under `number` is told when they know of it.
+    pub(crate) fn tell_groups_of_marker(
+        &mut self,
+        now: Now,
+        number: u64,
+        partition: PartitionIndex,
+        marker: &Marker,
+        effects: &mut Effects<Mail>,
+    ) {
+        let ask = Request::EndTransaction(*marker);
+        self.ask_coordinator(now, Asker::Marker(number), Some(partition), ask, effects);
+    }
+
+    /// Asks about several groups for a client of this shard: what `form` says.
+    pub(crate) fn ask_about_groups(
+        &mut self,
+        now: Now,
+        from: &Requester,
+        form: Form,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let key = connection.reserve_answer();
+        let several = GroupGather::Several(SeveralAnswers::new(from.clone(), Reply { key, form }));
+        let number = self.requests.insert(Waiting::Groups(several));
+        self.put_questions(now, number, &mut Allowance::new(FIRST_STEPS), effects);
+        if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
+            && !several.has_asked_all()
+            && let Some(connection) = self.connections.get_mut(&from.connection)
+        {
+            // What follows may be meant to come behind all of it.
+            connection.wait_for(key);
+        }
+        Flow::Next
+    }
+
+    /// Sends a question to where its group is coordinated.
+    pub(super) fn route_question(
+        &mut self,
+        now: Now,
+        number: RequestNumber,
+        place: u32,
+        request: Request,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else {
+            // Metadata may be behind without this node knowing it, and who is told of no offsets reads all records again: the controller
+            // has to say whether there is a log.
+            if request.begins_group() || request.wants_stable() && self.cluster.is_some() {
+                self.groups.topic_creation.questions.push((number, place, request));
+            } else if self.may_lack_topics() {
+                // There may be a log, of which this node has not heard.
+                self.handle_group_answer(number, place, request.refuse(GroupError::NotCoordinator));
+            } else {
+                // Where there is no log there are no groups, and asking about them makes none.
+                let mut nobody = Coordinator::new(now, self.groups.settings.clone(), 0);
+                nobody.handle(now, Ticket(0), request, &self.judge());
+                let (_, answer) = nobody.poll_answer().expect("nothing has to be written for that");
+                self.handle_group_answer(number, place, answer);
+            }
+            return;
+        };
+        let group = request.group().expect("a list is no question about one group");
+        let id = PartitionId::new(topic.id, PartitionIndex(partition_of(group, topic.partitions)));
+        if self.ask_other_node(now, number, id, &request) {
+            return;
+        }
+        self.ask_shard(now, self.owner(id), (number, place), Some(id.index), request, effects);
+    }
+
+    /// Asks the coordinators of a shard of this node.
+    pub(super) fn ask_shard(
+        &mut self,
+        now: Now,
+        shard: ShardId,
+        (request, place): (RequestNumber, u32),
+        partition: Option<PartitionIndex>,
+        ask: Request,
+        effects: &mut Effects<Mail>,
+    ) {
+        if shard == self.identity.shard {
+            let asker = Asker::Shard { shard, request, place };
+            self.ask_coordinator(now, asker, partition, ask, effects);
+        } else {
+            self.groups.post.push(shard, GroupPost::Ask { request, place, partition, ask });
+        }
+    }
+
+    /// Asks a coordinator of this shard, or all of them.
+    pub(super) fn ask_now(
+        &mut self,
+        now: Now,
+        asker: Asker,
+        partition: Option<PartitionIndex>,
+        ask: Request,
+        effects: &mut Effects<Mail>,
+    ) {
+        if self.groups.is_closing {
+            self.answer_asker(asker, ask.refuse(GroupError::Unavailable));
+            return;
+        }
+        let Some(partition) = partition else {
+            let Request::List(list) = ask else { unreachable!("only lists are of all coordinators") };
+            self.answer_asker(asker, Answer::List(self.list_here(&list)));
+            return;
+        };
+        self.take_seats(now);
+        if self.groups.seats.get(&partition).is_some_and(Seat::is_loading) {
+            // An empty partition is read at once.
+            self.poll_seat(now, partition, effects);
+        }
+        let may_lack_topics = self.may_lack_topics();
+        let topics = Judge::new(&self.catalog, self.login_desk.logins.demand);
+        if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &ask
+            && may_lack_topics
+            && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
+        {
+            // Consumers give up when they are told that there is no such partition.
+            self.answer_asker(asker, ask.refuse(GroupError::Loading));
+            return;
+        }
+        let held: usize = self.groups.seats.values().map(Seat::held_bytes).sum();
+        let Some(seat) = self.groups.seats.get_mut(&partition) else {
+            self.answer_asker(asker, ask.refuse(GroupError::NotCoordinator));
+            return;
+        };
+        if let Err(error) = seat.serving() {
+            if let Request::EndTransaction(marker) = &ask {
+                self.groups.note_missed(partition, marker);
+            }
+            self.answer_asker(asker, ask.refuse(error));
+            return;
+        }
+        let Some(coordinator) = seat.coordinator() else { return };
+        self.groups.tickets += 1;
+        let ticket = Ticket(self.groups.tickets);
+        self.groups.askers.insert(ticket, (asker, ask.wants_stable()));
+        coordinator.set_room(GROUPS_BYTES_MAX.saturating_sub(held));
+        coordinator.set_may_lack_topics(may_lack_topics);
+        coordinator.handle(now, ticket, ask, &topics);
+        self.groups.touched.insert(partition);
+    }
+
+    /// Sends an answer to the shard that asked.
+    pub(super) fn answer_asker(&mut self, asker: Asker, answer: Answer) {
+        let (shard, request, place) = match asker {
+            Asker::Shard { shard, request, place } => (shard, request, place),
+            Asker::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
+                return self.transactions.answer_number(number, TransactionAnswer::Marked);
+            }
+            Asker::Marker(number) => {
+                return self.transactions.answer_number(number, TransactionErrorCode::Loading);
+            }
+            Asker::Node { peer, request, form } => {
+                return self.answer_other_node(peer, request, form.group_answer(answer));
+            }
+        };
+        if shard == self.identity.shard {
+            self.handle_group_answer(request, place, answer);
+        } else {
+            self.groups.post.push(shard, GroupPost::Answer { request, place, answer });
+        }
+    }
+
+    /// A coordinator has answered.
+    pub(super) fn handle_group_answer(&mut self, number: RequestNumber, place: u32, answer: Answer) {
+        let judge = Judge::new(&self.catalog, self.login_desk.logins.demand);
+        match (self.requests.get_mut(number), answer) {
+            (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
+                if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
+                    self.requests.remove(number)
+                {
+                    audit::finish(&mut self.audit, change, &answer);
+                    self.answer_group(reply, answer);
+                }
+            }
+            (Some(Waiting::Groups(GroupGather::Several(several))), answer) => {
+                audit::finish(&mut self.audit, several.take_change(place), &answer);
+                several.handle_answer(place, answer, judge);
+                self.settle_answers(number);
+            }
+            (Some(Waiting::Groups(GroupGather::List(list))), Answer::List(part)) => {
+                list.handle_part(place, part);
+                self.settle_answers(number);
+            }
+            (_, answer) => unreachable!("{answer:?} answers no question"),
+        }
+    }
+
+    /// The same for a frame from a coordinator on another node.
+    pub(super) fn handle_answer_from_elsewhere(&mut self, number: RequestNumber, place: u32, frame: Bytes) {
+        if let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) {
+            list.handle_frame(place, &frame);
+            self.settle_answers(number);
+        } else if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
+            self.requests.remove(number)
+        {
+            audit::finish_remote(&mut self.audit, change, &frame);
+            self.answer_group_frame(reply.key, frame);
+        }
+    }
+
+    /// A request as its client has put it, if another node may be asked.
+    pub(super) fn original(&mut self, number: RequestNumber) -> Option<Original> {
+        match self.requests.get_mut(number) {
+            Some(Waiting::Groups(GroupGather::One { original, .. })) => original.clone(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! A list of all groups: each shard tells its own ones part by part, by name, and what has come is merged in between.
+//!
+//! There may be any number of them, and a group is told as it is when its part is made.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::{Allowance, GroupError, GroupSummary, ListGroups, Name, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Now;
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::groups::GroupListing;
+
+use super::ask::{GroupGather, Original};
+use crate::host::ShardHost;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::permissions::Judge;
+use crate::host::reply::{Form, Reply};
+use crate::host::requests::Waiting;
+use crate::native;
+use crate::peer::Peer;
+
+/// Groups that a shard tells at once.
+const GROUPS_AT_ONCE: usize = 500;
+/// Groups that are merged in a step.
+const GROUPS_A_STEP: usize = 4;
+
+/// Lists that are made for one connection at a time. It is read no further before there is room for the next one.
+const LISTS_MAX: usize = 4;
+
+/// How many lists are made for each connection.
+#[derive(Debug, Default)]
+pub(super) struct Lists(BTreeMap<ConnectionId, usize>);
+
+impl Lists {
+    /// Whether there is room for a further one, which begins then.
+    pub(super) fn begin(&mut self, connection: ConnectionId) -> bool {
+        let lists = self.0.entry(connection).or_default();
+        let has_room = *lists < LISTS_MAX;
+        *lists += usize::from(has_room);
+        has_room
+    }
+
+    /// One is made. Whether another one may have waited for that.
+    fn end(&mut self, connection: ConnectionId) -> bool {
+        let Entry::Occupied(mut lists) = self.0.entry(connection) else { return false };
+        let was_full = *lists.get() == LISTS_MAX;
+        *lists.get_mut() -= 1;
+        if *lists.get() == 0 {
+            lists.remove();
+        }
+        was_full
+    }
+}
+
+/// Who reads a list.
+#[derive(Debug)]
+pub(super) enum Reader {
+    /// A client of this shard.
+    Client(Reply),
+    /// Another node, for a client that expects the groups of this shard in this form.
+    Node { peer: Peer, request: u64, form: native::Form },
+}
+
+/// A list in the making.
+#[derive(Debug)]
+pub(crate) struct GroupList {
+    reader: Reader,
+    prefix: String,
+    sources: Vec<Source>,
+    /// Why there is no list.
+    error: Option<GroupError>,
+    /// What readers of the native protocol are told; for Kafka's it is written as it comes.
+    told: Vec<GroupListing>,
+    /// It goes on when there is time.
+    is_in_line: bool,
+}
+
+/// A shard of this node, which is asked for one part after the other; or one of another node, which tells all at once.
+#[derive(Debug)]
+struct Source {
+    shard: Option<ShardId>,
+    state: State,
+    /// What has come and is not told yet, by name.
+    groups: VecDeque<Listed>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum State {
+    /// The next part is to be asked for: behind that group.
+    ToAsk(Option<Name>),
+    Asked,
+    Over,
+}
+
+#[derive(Debug)]
+enum Listed {
+    Here(GroupSummary),
+    Elsewhere(GroupListing),
+}
+
+impl Listed {
+    fn name(&self) -> &str {
+        match self {
+            Self::Here(group) => &group.group,
+            Self::Elsewhere(group) => &group.group,
+        }
+    }
+}
+
+impl GroupList {
+    /// Of these shards of this node.
+    pub(super) fn new(reader: Reader, prefix: String, shards: impl Iterator<Item = ShardId>) -> Self {
+        let source =
+            |shard| Source { shard: Some(shard), state: State::ToAsk(None), groups: VecDeque::new() };
+        let sources = shards.map(source).collect();
+        Self { reader, prefix, sources, error: None, told: Vec::new(), is_in_line: false }
+    }
+
+    /// A shard of another node is asked, too. Gives the place of its answer.
+    pub(super) fn expect_other(&mut self) -> u32 {
+        self.sources.push(Source { shard: None, state: State::Asked, groups: VecDeque::new() });
+        self.sources.len() as u32 - 1
+    }
+
+    /// There is no list; whoever was asked still answers.
+    pub(super) fn fail(&mut self, error: GroupError) {
+        self.error.get_or_insert(error);
+        self.told.clear();
+        self.sources.iter_mut().for_each(|source| source.groups.clear());
+    }
+
+    /// The next part of a shard's groups.
+    pub(super) fn handle_part(&mut self, place: u32, part: Result<Vec<GroupSummary>, GroupError>) {
+        let source = &mut self.sources[place as usize];
+        source.state = State::Over;
+        match part {
+            Ok(groups) => {
+                if groups.len() == GROUPS_AT_ONCE {
+                    source.state = State::ToAsk(groups.last().map(|group| group.group.clone()));
+                }
+                source.groups.extend(groups.into_iter().map(Listed::Here).filter(|_| self.error.is_none()));
+            }
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// All groups that a shard of another node coordinates, as a frame for the client.
+    pub(super) fn handle_frame(&mut self, place: u32, frame: &Bytes) {
+        let source = &mut self.sources[place as usize];
+        source.state = State::Over;
+        match native::listings(frame) {
+            Ok(groups) => {
+                let groups = groups.into_iter().map(Listed::Elsewhere);
+                source.groups.extend(groups.filter(|_| self.error.is_none()));
+            }
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// Tells what has come, by name, as far as that is allowed, and of the groups those that `shows` names.
+    pub(super) fn merge(&mut self, left: &mut Allowance, shows: impl Fn(&str) -> bool) {
+        while left.is_left() && self.can_tell() {
+            left.spend(1);
+            for _ in 0..GROUPS_A_STEP {
+                let sources = self.sources.iter_mut().filter(|source| !source.groups.is_empty());
+                let next = sources.min_by(|one, other| one.groups[0].name().cmp(other.groups[0].name()));
+                let Some(group) = next.and_then(|source| source.groups.pop_front()) else { return };
+                if shows(group.name()) {
+                    self.tell(group);
+                }
+                if !self.can_tell() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Whether the next group by name is known.
+    fn can_tell(&self) -> bool {
+        let is_known = |source: &Source| source.state == State::Over || !source.groups.is_empty();
+        self.sources.iter().all(is_known) && self.sources.iter().any(|source| !source.groups.is_empty())
+    }
+
+    fn tell(&mut self, group: Listed) {
+        match (&mut self.reader, group) {
+            (Reader::Client(Reply { form: Form::Kafka(form), .. }), Listed::Here(group)) => form.list(&group),
+            (_, group) => {
+                // One that moves may be told of by both of its coordinators.
+                if self.told.last().is_none_or(|last| last.group != group.name()) {
+                    self.told.push(match group {
+                        Listed::Here(group) => native::listed(group),
+                        Listed::Elsewhere(group) => group,
+                    });
+                }
+            }
+        }
+    }
+
+    /// The next parts to ask for, each with its place and the shard that knows it.
+    pub(super) fn poll_questions(&mut self) -> Vec<(u32, ShardId, Request)> {
+        let mut questions = Vec::new();
+        let sources = (0..).zip(&mut self.sources).filter(|_| self.error.is_none());
+        for (place, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
+            if let (Some(shard), State::ToAsk(after)) = (source.shard, &mut source.state) {
+                let list = ListGroups { prefix: self.prefix.clone(), after: after.take() };
+                source.state = State::Asked;
+                questions.push((place, shard, Request::List(list)));
+            }
+        }
+        questions
+    }
+
+    /// Gets in line if it waits for nobody, and is not there yet.
+    pub(super) fn get_in_line(&mut self) -> bool {
+        let is_to_ask = |source: &Source| source.groups.is_empty() && matches!(source.state, State::ToAsk(_));
+        let can_go_on = self.can_tell() || self.error.is_none() && self.sources.iter().any(is_to_ask);
+        can_go_on && !core::mem::replace(&mut self.is_in_line, true)
+    }
+
+    /// It is its turn.
+    pub(super) fn leave_line(&mut self) {
+        self.is_in_line = false;
+    }
+
+    /// Whether all is told, or nothing will be, and nobody owes an answer.
+    pub(super) fn is_over(&self) -> bool {
+        let is_over = |source: &Source| match source.state {
+            State::Asked => false,
+            State::ToAsk(_) => self.error.is_some(),
+            State::Over => source.groups.is_empty(),
+        };
+        self.sources.iter().all(is_over)
+    }
+}
+
+impl ShardHost {
+    /// Begins a list of all groups; for another node's client of those that are coordinated here. Other nodes are asked only where there is
+    /// an `original`.
+    pub(super) fn begin_list(
+        &mut self,
+        now: Now,
+        reader: Reader,
+        prefix: String,
+        original: Option<Original>,
+    ) {
+        let has_log = self.catalog.by_name(OFFSETS_TOPIC).is_some();
+        let shards = match reader {
+            // Where there is no log there are no groups.
+            _ if !has_log => 0..0,
+            Reader::Client(_) => 0..self.identity.shards,
+            Reader::Node { .. } => self.identity.shard.get()..self.identity.shard.get() + 1,
+        };
+        let list = GroupList::new(reader, prefix, shards.map(ShardId));
+        let number = self.requests.insert(Waiting::Groups(GroupGather::List(list)));
+        if let Some(original) = original.filter(|_| has_log) {
+            self.ask_others_for_list(now, number, &original);
+        }
+        self.settle_answers(number);
+    }
+
+    /// Goes on with a list: tells what has come, and asks for what follows.
+    pub(super) fn go_on_with_list(
+        &mut self,
+        now: Now,
+        number: RequestNumber,
+        left: &mut Allowance,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
+        list.leave_line();
+        let judge = Judge::new(&self.catalog, self.login_desk.logins.demand);
+        match &list.reader {
+            // Whoever asks for its client leaves out what that one may not see.
+            Reader::Node { .. } => list.merge(left, |_| true),
+            Reader::Client(reply) => match self.connections.get(&reply.key.connection) {
+                Some(connection) => {
+                    let client = connection.client();
+                    let sees_all = judge.shows(client, Resource::CLUSTER);
+                    list.merge(left, |group| sees_all || judge.shows(client, Resource::group(group)));
+                }
+                // It goes nowhere.
+                None => {
+                    list.fail(GroupError::Unavailable);
+                    list.merge(left, |_| false);
+                }
+            },
+        }
+        for (place, shard, part) in list.poll_questions() {
+            self.ask_shard(now, shard, (number, place), None, part, effects);
+        }
+    }
+
+    /// A list is made, or cannot be.
+    pub(super) fn finish_list(&mut self, list: GroupList) {
+        let told = list.error.map_or(Ok(list.told), Err);
+        match list.reader {
+            Reader::Client(Reply { key, form }) => {
+                self.answer(key, form.listing(told));
+                if self.groups.lists.end(key.connection) {
+                    self.turns.postpone(key.connection);
+                }
+            }
+            Reader::Node { peer, request, form } => {
+                self.answer_other_node(peer, request, form.listing(told));
+            }
+        }
+    }
+
+    /// The next groups that are coordinated here, by name.
+    pub(super) fn list_here(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
+        let mut next = BTreeMap::new();
+        for seat in self.groups.seats.values() {
+            let mut groups = seat.serving()?.list(&list.prefix, list.after.as_deref());
+            if let Some(first) = groups.next() {
+                next.insert(first.group.clone(), (first, groups));
+            }
+        }
+        let mut told = Vec::new();
+        while told.len() < GROUPS_AT_ONCE
+            && let Some((_, (group, mut groups))) = next.pop_first()
+        {
+            told.push(group);
+            if let Some(behind) = groups.next() {
+                next.insert(behind.group.clone(), (behind, groups));
+            }
+        }
+        Ok(told)
+    }
+}

@@ -1,0 +1,296 @@
+//! A shard and its coordinators: what they leave for another turn, and when they begin.
+
+use core::time::Duration;
+
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_client::GroupErrorCode;
+use ringmain_coordinators::groups::record::{Generation, Record};
+use ringmain_coordinators::groups::{AppendNumber, Committed};
+use ringmain_metadata::catalog::Change;
+use ringmain_metadata::controller::{Decided, Refusal};
+use ringmain_shard::event::{Event, Listener};
+use ringmain_shard::host::Host;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::replica::LeaderChange;
+use ringmain_shard::store::ProduceOutcome;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
+use ringmain_wire::ids::{
+    LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ShardId, TimestampMs, TopicId,
+};
+use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset, GroupResults};
+use ringmain_wire::native::messages::HelloRequest;
+
+use super::SeatId;
+use super::seat::Seat;
+use crate::cluster::Cluster;
+use crate::cluster::testing::grant_lease;
+use crate::host::{ShardHost, testing};
+use crate::peer::Introduction;
+
+/// A topic with one partition.
+fn create(id: u8, name: &str) -> Change {
+    Change::CreateTopic {
+        id: TopicId([id; 16]),
+        name: name.to_owned(),
+        partitions: 1,
+        replication_factor: 1,
+        configs: Vec::new(),
+    }
+}
+
+/// A shard that is about to coordinate groups, of which `record` is on its way into the log.
+fn begin(mut host: ShardHost, record: &Record) -> ShardHost {
+    host.apply(&create(1, OFFSETS_TOPIC), &mut Vec::new());
+    write(&mut host, record);
+    host
+}
+
+fn write(host: &mut ShardHost, record: &Record) {
+    let (key, value) = record.encode();
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.append(TimestampMs(1), Some(&key), value.as_deref(), &[]);
+    let batch = builder.finish().unwrap();
+    let header = BatchHeader::parse(&batch).unwrap();
+    let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
+    assert_eq!(host.store.produce(id, &header, &batch, None, None), ProduceOutcome::Waiting);
+}
+
+#[test]
+fn what_comes_behind_the_part_of_groups_begins_another_turn() {
+    let mut host = ShardHost::new(testing::config(ShardId(0), 1));
+    let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(1_800_000_000_000) };
+    let finish_turn = |host: &mut ShardHost| {
+        host.finish_turn(now, &mut Vec::new());
+        assert_eq!(host.groups.deadline(), None);
+    };
+    finish_turn(&mut host);
+    // As where this node's disk is the last of a majority, which is found out after groups had their part.
+    let seat = SeatId { partition: PartitionIndex(0), number: 1 };
+    host.groups.note_appended(seat, AppendNumber(0), Err(Reason::NotLeader));
+    assert_eq!(host.groups.deadline(), Some(Mono(0)));
+    finish_turn(&mut host);
+    // As where two shards ask for the topic at a time: the second is told that it is there.
+    host.handle_offsets_topic(&Ok(Decided::Valid));
+    assert_eq!(host.groups.deadline(), Some(Mono(0)));
+    finish_turn(&mut host);
+}
+
+#[test]
+fn nobody_is_warned_of_a_topic_that_another_shard_was_faster_to_create() {
+    let mut host = ShardHost::new(testing::config(ShardId(0), 1));
+    let refusal = Refusal { reason: Reason::TopicExists, message: "it exists".to_owned() };
+    let decision = Err(refusal);
+    assert_eq!(host.lacks_offsets_topic(&decision), Some("it exists"));
+    host.catalog.apply(&create(1, OFFSETS_TOPIC));
+    assert_eq!(host.lacks_offsets_topic(&decision), None);
+}
+
+#[test]
+fn a_coordinator_begins_when_all_is_committed_that_those_before_it_have_written() {
+    // As where the voters of a partition change while its leader writes a group down.
+    let record = Record::Group { group: "readers".into(), generation: Some(Generation::default()) };
+    let mut node = testing::TestNode::new(1, |host| begin(host, &record));
+    node.pass(Duration::from_secs(1));
+    assert_eq!(node.shard(0).groups.count(), 1);
+}
+
+/// An offset that was committed for the topic "orders".
+fn offset() -> Record {
+    let committed = Committed {
+        offset: Offset(5),
+        leader_epoch: LeaderEpoch(-1),
+        metadata: String::new(),
+        at: TimestampMs(1),
+        expires: None,
+        topic_id: None,
+    };
+    let (group, topic) = ("readers".into(), "orders".to_owned());
+    Record::Offset { group, topic, partition: PartitionIndex(0), committed: Some(committed) }
+}
+
+/// How many offsets the node's groups have.
+fn committed(node: &testing::TestNode) -> usize {
+    let coordinator = node.shard(0).groups.seats[&PartitionIndex(0)].serving().unwrap();
+    coordinator.groups.values().map(|group| group.offsets.iter().count()).sum()
+}
+
+#[test]
+fn offsets_of_a_topic_that_was_deleted_while_they_were_read_are_not_those_of_the_next_one() {
+    let record = offset();
+    let mut node = testing::TestNode::new(1, |host| {
+        let mut host = begin(host, &record);
+        host.catalog.apply(&create(2, "orders"));
+        for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
+            host.tell_groups(&change, None);
+            host.catalog.apply(&change);
+        }
+        host
+    });
+    node.pass(Duration::from_secs(1));
+    assert_eq!(committed(&node), 0);
+}
+
+#[test]
+fn offsets_of_a_topic_that_was_deleted_before_their_coordinator_began_are_not_those_of_the_next_one() {
+    // They were committed at 1.
+    for (deleted_at, kept) in [(0, 1), (1, 0)] {
+        let record = offset();
+        let mut node = testing::TestNode::new(1, |mut host| {
+            host.catalog.apply(&create(2, "orders"));
+            for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
+                host.tell_groups(&change, None);
+                host.catalog.apply(&change);
+            }
+            // Another node coordinates until now.
+            host.pass_on(Now { mono: Mono(1), wall: TimestampMs(deleted_at) });
+            begin(host, &record)
+        });
+        node.pass(Duration::from_secs(1));
+        assert_eq!(committed(&node), kept, "deleted at {deleted_at}");
+    }
+}
+
+#[test]
+fn all_topics_of_a_name_that_were_deleted_are_remembered() {
+    let mut host = ShardHost::new(testing::config(ShardId(0), 1));
+    let now = Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) };
+    for id in 2..4 {
+        for change in [create(id, "orders"), Change::DeleteTopic { id: TopicId([id; 16]) }] {
+            host.tell_groups(&change, None);
+            host.catalog.apply(&change);
+        }
+    }
+    host.pass_on(now);
+    let ids = vec![TopicId([2; 16]), TopicId([3; 16])];
+    assert_eq!(host.groups.deletions["orders"], (ids, now.wall));
+}
+
+#[test]
+fn offsets_are_kept_where_nobody_knows_when_another_topic_of_that_name_was_deleted() {
+    let record = offset();
+    let mut node = testing::TestNode::new(1, |mut host| {
+        host.catalog.apply(&create(2, "orders"));
+        // As where a node joins a cluster whose founder is older than clusters are.
+        for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
+            host.apply_late(&change, TimestampMs(0), &mut Vec::new());
+        }
+        host.pass_on(Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) });
+        begin(host, &record)
+    });
+    node.pass(Duration::from_secs(1));
+    assert_eq!(node.shard(0).groups.count(), 1);
+}
+
+#[test]
+fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_their_first_record() {
+    let now = Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) };
+    let generation = Generation { protocol_type: Some("consumer".to_owned()), ..Generation::default() };
+    let group = Record::Group { group: "readers".into(), generation: Some(generation) };
+    // What has been there for long was begun, or is read as the members want.
+    for (minutes_ago, begun) in [(0, Some(Offset::ZERO)), (2, None)] {
+        let at = TimestampMs(now.wall.get() - minutes_ago * 60_000);
+        let mut node = testing::TestNode::new(1, |mut host| {
+            host.catalog.apply(&create(2, "orders"));
+            let grown = Change::AddPartitions { id: TopicId([2; 16]), partitions: 2 };
+            host.tell_groups(&grown, Some(at));
+            host.catalog.apply(&grown);
+            // Another node coordinates until now.
+            host.pass_on(now);
+            let mut host = begin(host, &group);
+            write(&mut host, &offset());
+            host
+        });
+        node.pass(Duration::from_secs(1));
+        let coordinator = node.shard(0).groups.seats[&PartitionIndex(0)].serving().unwrap();
+        let offsets = &coordinator.groups["readers"].offsets;
+        let [old, new] = [0, 1].map(|partition| {
+            offsets.get("orders", PartitionIndex(partition)).map(|committed| committed.offset)
+        });
+        assert_eq!((old, new), (Some(Offset(5)), begun), "added {minutes_ago} minutes ago");
+    }
+}
+
+#[test]
+fn offsets_are_not_forgotten_by_a_node_that_hears_nobody_who_knows_their_topic() {
+    let this = Introduction { node: NodeId(1), ..Introduction::default() };
+    let mut node = testing::TestNode::new(1, |host| {
+        let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+        begin(ShardHost { cluster: Some(cluster), ..host }, &offset())
+    });
+    let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
+    let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
+    let pass_minutes = |node: &mut testing::TestNode| {
+        for _ in 0..4 {
+            node.now.mono = node.now.mono + Duration::from_secs(61);
+            node.apply(&members);
+        }
+    };
+    pass_minutes(&mut node);
+    assert_eq!(node.shard(0).groups.count(), 1);
+    let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
+    node.shard_mut(0).note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
+    pass_minutes(&mut node);
+    assert_eq!(node.shard(0).groups.count(), 1, "it has yet to learn what that one knows");
+    node.shard_mut(0).note_current();
+    pass_minutes(&mut node);
+    assert_eq!(node.shard(0).groups.count(), 0);
+}
+
+#[test]
+fn a_commit_that_lay_here_while_its_node_stood_still_takes_no_group_back() {
+    let this = Introduction { node: NodeId(1), ..Introduction::default() };
+    let mut node = testing::TestNode::new(1, |host| {
+        let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+        ShardHost { cluster: Some(cluster), ..host }
+    });
+    node.apply(&create(1, OFFSETS_TOPIC));
+    node.apply(&create(2, "orders"));
+    grant_lease(node.shard_mut(0));
+    let connection = node.connect(0, Listener::Native);
+    let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+    let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };
+    node.send(connection, &frame::encode(Api::Hello.number(), false, 0, 1, &hello, 0));
+    node.take_sent(connection);
+    let mut commit_after = |span: Duration| {
+        node.now.mono = node.now.mono + span;
+        let from = GroupCaller { group: "readers".to_owned(), generation: -1, ..GroupCaller::default() };
+        let offset = GroupOffset { topic: "orders".to_owned(), offset: Offset(5), ..GroupOffset::default() };
+        let request = CommitOffsetsRequest { from, offsets: vec![offset] };
+        node.send(connection, &frame::encode(Api::CommitOffsets.number(), false, 0, 2, &request, 0));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it needs no time");
+        frame::decode::<GroupResults>(answer.body).unwrap().error
+    };
+    assert_eq!(commit_after(Duration::from_millis(100)), 0);
+    // Its client may have committed more through another node by now.
+    assert_eq!(commit_after(Duration::from_secs(2)), GroupErrorCode::NotCoordinator.number());
+    assert_eq!(commit_after(Duration::from_millis(300)), 0, "it is still there, and asks again");
+}
+
+#[test]
+fn a_shard_that_stops_does_not_wait_for_what_is_due_to_its_groups() {
+    let mut node = testing::TestNode::new(1, |host| begin(host, &offset()));
+    node.pass(Duration::from_secs(1));
+    let host = node.shard_mut(0);
+    let due = host.groups.deadline().expect("offsets expire some time");
+    let now = Now { mono: due, wall: TimestampMs(1_900_000_000_000) };
+    host.handle(now, Event::Shutdown, &mut Vec::new());
+    host.finish_turn(now, &mut Vec::new());
+    assert_eq!(host.groups.deadline(), None);
+}
+
+#[test]
+fn groups_that_cannot_be_read_for_want_of_descriptors_are_read_later() {
+    let mut host = ShardHost::new(testing::config(ShardId(0), 1));
+    let id = SeatId { partition: PartitionIndex(0), number: 1 };
+    let mut read = |code| {
+        host.groups.seats.insert(id.partition, Seat::new(id, LeaderEpoch(3)));
+        host.handle_groups_read(id, Err(code));
+        host.groups.seats[&id.partition].is_loading()
+    };
+    assert!(read(Reason::OverBudget));
+    assert!(!read(Reason::PartitionDamaged));
+}

@@ -1,0 +1,99 @@
+//! What others wait for leaves ahead of the rest of a turn: batches for the log and for other copies, and answers.
+
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::{Mono, Now};
+
+use super::ShardHost;
+use super::mail::Mail;
+
+impl ShardHost {
+    /// All of it that has come up since the turn began. The rest of the turn looks at far more than that, mostly in vain.
+    pub(super) fn let_awaited_go(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        self.stages.handle_time(now.mono);
+        if !self.look_at_copies(now.mono) {
+            return;
+        }
+        self.handle_completions(now.mono, effects);
+        let before_writes = effects.len();
+        self.store.let_groups_go(now, effects);
+        let has_batches = effects.len() > before_writes;
+        self.hurry_copies(now.mono, has_batches, effects);
+        self.send_ahead_of(before_writes, now.mono, effects);
+        self.poll_touched(now.mono, effects);
+        // What comes next was not there yet when the turn began.
+        self.stages.finish_turn();
+    }
+
+    /// Other nodes have further to go: what they are to have leaves before this one uses its own disk, as it does from effect `start` on.
+    pub(super) fn send_ahead_of(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
+        if let Some(links) = &mut self.links {
+            let disk = effects.len() - start;
+            links.poll(now, effects);
+            effects[start..].rotate_left(disk);
+        }
+    }
+
+    /// Starts what connections have to send and to receive.
+    pub(super) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let mut touched = core::mem::take(&mut self.touched);
+        touched.sort_unstable();
+        touched.dedup();
+        for id in touched.drain(..) {
+            self.poll_connection(now, id, effects);
+        }
+        // Its memory serves the next turn.
+        self.touched = touched;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::effect::{Effect, FileOperation};
+    use ringmain_shard::event::{Event, FileOutcome, Received};
+    use ringmain_shard::host::Host;
+    use ringmain_wire::batch::{BatchBuilder, Codec};
+    use ringmain_wire::ids::{PartitionIndex, TopicId};
+    use ringmain_wire::native::frame::Api;
+    use ringmain_wire::native::messages::{ProducePart, ProduceRequest};
+
+    use crate::host::testing::{TestNode, request};
+
+    #[test]
+    fn a_record_is_written_and_answered_without_the_rest_of_any_turn() {
+        let topic = TopicId([1; 16]);
+        let mut node = TestNode::new(1, |host| host);
+        node.apply(&Change::CreateTopic {
+            id: topic,
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        let connection = node.greet(0);
+
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.append(node.now.wall, None, Some(b"an order"), &[]);
+        let batch = builder.finish().unwrap();
+        let length = u32::try_from(batch.len()).unwrap();
+        let parts = vec![ProducePart { topic, partition: PartitionIndex(0), length }];
+        let produce = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &batch);
+
+        let (now, mut effects) = (node.now, Vec::new());
+        let host = node.shard_mut(0);
+        host.handle(now, Event::Received { connection, data: Received::Lent(&produce) }, &mut effects);
+        host.poll_awaited(now, &mut effects);
+        let write = effects.drain(..).find_map(|effect| match effect {
+            Effect::File { token, operation: FileOperation::Write { .. } } => Some(token),
+            _ => None,
+        });
+        let token = write.expect("it leaves for the log");
+        host.handle(now, Event::File { token, result: Ok(FileOutcome::Done) }, &mut effects);
+        host.poll_awaited(now, &mut effects);
+        let is_answered = effects.iter().any(|effect| match effect {
+            Effect::Send { connection: to, .. } => *to == connection,
+            _ => false,
+        });
+        assert!(is_answered, "{effects:?}");
+    }
+}

@@ -1,0 +1,581 @@
+//! One client connection: bytes into frames, answers out in the order of their requests.
+//!
+//! Owned by the shard that accepted it. It receives only while it has credit: a client that sends requests faster than
+//! it takes answers is left unread, so what it makes the broker hold is bounded.
+
+mod entry;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::ShardId;
+
+pub use super::answer::{Answer, Segment};
+use super::frame_room::{FrameRoom, buffer_bytes};
+use super::mail::RequestNumber;
+pub use super::phase::Phase;
+pub use super::protocol::Protocol;
+use ringmain_access::quotas::standing::Standing;
+use ringmain_access::session::Admission;
+
+use super::requester::Requester;
+use super::stages::ProduceTimes;
+use crate::data::fetch_order::FetchOrder;
+
+/// Requests of one connection that may wait for their answers.
+const ANSWERS_MAX: usize = 256;
+/// Bytes of answers that one connection may leave untaken before it is read no further.
+const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// From this size on a frame is received straight into a buffer of its own.
+const LARGE_FRAME_BYTES: usize = 16 * 1024;
+/// Largest frame before hello and login: who has not said it is made no room for.
+const GREETING_BYTES_MAX: u32 = 16 * 1024;
+/// Records that a client is given at once which has not taken any yet.
+const FIRST_RECORDS_BYTES: usize = 256 * 1024;
+/// Most records that any client is given at once.
+const RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// An answer that is not taken within this time ends its connection: it holds memory that others wait for.
+const TAKEN_WITHIN: Duration = Duration::from_secs(30);
+/// But who takes so many bytes a second is never too slow: a batch is given whole, however large it is.
+const TAKEN_A_SECOND: usize = 64 * 1024;
+/// Who takes longer for an answer with records is given less at once, long before it would be cut off.
+const TAKEN_SLOWLY: Duration = Duration::from_secs(8);
+/// Segments of one send.
+const SEND_SEGMENTS_MAX: usize = 512;
+/// Bytes of one send, unless a single answer is larger.
+const SEND_BYTES_MAX: usize = 1024 * 1024;
+
+/// What is remembered of a [`Segment`] while the carrier has its bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Sending {
+    /// As there.
+    pub owner: Option<ShardId>,
+    /// As there.
+    pub times: Option<ProduceTimes>,
+}
+
+/// Where an answer goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AnswerKey {
+    /// The connection.
+    pub connection: ConnectionId,
+    /// Its place among all answers of that connection.
+    pub place: u64,
+}
+
+/// A connection.
+#[derive(Debug)]
+pub struct Connection {
+    client: Requester,
+    protocol: Protocol,
+    phase: Phase,
+    frame_bytes_max: u32,
+    /// Received and not yet taken; lent to the carrier while a large frame is received.
+    received: BytesMut,
+    receiving: bool,
+    /// Since when all that lies here has been there.
+    arrived: Mono,
+    /// Bytes of a frame's beginning that lie in the buffer the carrier has.
+    lent_bytes: usize,
+    /// The fetch that its client waits for.
+    fetch: Option<RequestNumber>,
+    /// The next frame waits for something else than bytes.
+    stalled: bool,
+    /// The request behind which its next one waits until it is answered: it takes several turns.
+    long_request: Option<AnswerKey>,
+    /// In the order of the requests; the first is `first_place`.
+    answers: VecDeque<Option<Answer>>,
+    first_place: u64,
+    /// Bytes of the answers that are due.
+    due_bytes: usize,
+    /// The segments being sent, in their order.
+    sending: Option<Vec<Sending>>,
+    /// When that send began.
+    sending_since: Mono,
+    /// When its client has had time enough to take all of it.
+    sending_until: Mono,
+    /// Records were sent since it last received something: its client may not have taken them.
+    has_sent_records: bool,
+    records_bytes_max: usize,
+    /// Which partitions its fetches serve first.
+    pub(crate) fetch_order: FetchOrder,
+    /// Its Kafka client was told the versions of before all nodes had transactions.
+    pub(crate) has_older_versions: bool,
+    /// How far its client has come with saying who it is.
+    pub(crate) admission: Admission,
+    /// How it stands with quotas.
+    pub(crate) standing: Standing,
+    /// It has room for a frame, or waits for it.
+    has_asked_room: bool,
+    /// That frame is dealt with, and what lies here is the next one.
+    has_next_frame: bool,
+    close_asked: bool,
+}
+
+impl Connection {
+    /// A connection that was just accepted and may send frames of up to `frame_bytes_max`.
+    pub(crate) fn new(client: Requester, protocol: Protocol, frame_bytes_max: u32) -> Self {
+        Self {
+            client,
+            protocol,
+            phase: if protocol == Protocol::Native { Phase::Greeting } else { Phase::Serving },
+            frame_bytes_max,
+            received: BytesMut::new(),
+            receiving: false,
+            arrived: Mono(0),
+            lent_bytes: 0,
+            fetch: None,
+            stalled: false,
+            long_request: None,
+            answers: VecDeque::new(),
+            first_place: 0,
+            due_bytes: 0,
+            sending: None,
+            sending_since: Mono(0),
+            sending_until: Mono(0),
+            has_sent_records: false,
+            records_bytes_max: FIRST_RECORDS_BYTES,
+            fetch_order: FetchOrder::default(),
+            has_older_versions: false,
+            admission: Admission::default(),
+            standing: Standing::default(),
+            has_asked_room: false,
+            has_next_frame: false,
+            close_asked: false,
+        }
+    }
+
+    /// Who is at its other end.
+    pub(crate) fn client(&self) -> &Requester {
+        &self.client
+    }
+
+    /// What its client speaks.
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    /// How far it has come.
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Whether every answer is out.
+    pub fn is_idle(&self) -> bool {
+        self.answers.is_empty() && self.sending.is_none()
+    }
+
+    /// How many of its requests have responses that are not being sent yet.
+    pub(crate) fn outstanding(&self) -> usize {
+        self.answers.len()
+    }
+
+    /// Whether it may take another request.
+    pub fn has_credit(&self) -> bool {
+        self.phase != Phase::Closing
+            && self.long_request.is_none()
+            && self.standing.muted_until.is_none()
+            && self.answers.len() < ANSWERS_MAX
+            && self.due_bytes < ANSWER_BYTES_MAX
+    }
+
+    /// Bytes that were received and not taken, but for those that the carrier has.
+    pub fn received_bytes(&self) -> usize {
+        self.received.len()
+    }
+
+    /// Bytes that were made for answers which are due; records that were lent to them are not among these.
+    pub fn made_bytes(&self) -> usize {
+        let segments = self.answers.iter().flatten().flat_map(Answer::segments);
+        let made = segments.filter(|segment| segment.owner.is_none());
+        made.map(|segment| segment.bytes.len()).sum()
+    }
+
+    /// Whether its next frame waits for something else than bytes.
+    pub fn is_stalled(&self) -> bool {
+        self.stalled
+    }
+
+    /// Largest frame that it may send now.
+    pub fn frame_bytes_max(&self) -> u32 {
+        if matches!(self.phase, Phase::Greeting | Phase::LoggingIn) {
+            self.frame_bytes_max.min(GREETING_BYTES_MAX)
+        } else {
+            self.frame_bytes_max
+        }
+    }
+
+    /// Whether answers are on their way out.
+    pub fn is_sending(&self) -> bool {
+        self.sending.is_some()
+    }
+
+    /// Whether its client has left an answer untaken for too long.
+    pub fn is_untaken(&self, now: Mono) -> bool {
+        self.is_sending() && now >= self.sending_until
+    }
+
+    /// Records that it may be given at once, in bytes. That doubles each time that its client takes some, so that one who
+    /// never reads what it asks for holds little memory. Who asks for more after an answer has taken that; that it was sent
+    /// says little, because the kernels of both sides hold some of it for a client that does not read.
+    pub fn records_bytes_max(&self) -> usize {
+        self.records_bytes_max
+    }
+
+    /// Reads nothing more; closes once what is due is out.
+    pub fn close(&mut self) {
+        self.phase = Phase::Closing;
+        self.received = BytesMut::new();
+    }
+
+    /// Its next frame waits, or no longer.
+    pub fn set_stalled(&mut self, stalled: bool) {
+        self.stalled = stalled;
+    }
+
+    /// The receive under way has ended, with bytes that were there by `arrived`. Gives how many had been there before.
+    pub fn handle_received(&mut self, arrived: Mono) -> usize {
+        self.receiving = false;
+        self.arrived = arrived;
+        if core::mem::take(&mut self.has_sent_records) {
+            self.records_bytes_max = (2 * self.records_bytes_max).min(RECORDS_BYTES_MAX);
+        }
+        core::mem::take(&mut self.lent_bytes)
+    }
+
+    /// Since when all that it has received has been there.
+    pub fn arrived(&self) -> Mono {
+        self.arrived
+    }
+
+    /// The fetch that its client waits for.
+    pub fn fetch(&self) -> Option<RequestNumber> {
+        self.fetch
+    }
+
+    /// Its client waits for a fetch, or no longer.
+    pub fn set_fetch(&mut self, fetch: Option<RequestNumber>) {
+        self.fetch = fetch;
+    }
+
+    /// Takes out what was received before, to look for frames in it.
+    pub fn take_received(&mut self) -> BytesMut {
+        core::mem::take(&mut self.received)
+    }
+
+    /// Puts back what no frame was found in: the beginning of one, or frames that wait.
+    pub fn put_back(&mut self, mut received: BytesMut, consumed: usize) {
+        if self.phase != Phase::Closing {
+            self.has_next_frame |= consumed > 0;
+            received.advance(consumed);
+            // An emptied buffer is let go: an idle connection holds no memory for receiving.
+            self.received = if received.is_empty() { BytesMut::new() } else { received };
+        }
+    }
+
+    /// Keeps lent bytes that no frame was found in.
+    pub fn keep(&mut self, rest: &[u8]) {
+        if self.phase != Phase::Closing {
+            self.received.extend_from_slice(rest);
+        }
+    }
+
+    /// Whether bytes lie here that may hold a frame.
+    pub fn has_received(&self) -> bool {
+        !self.received.is_empty()
+    }
+
+    /// Reserves the next place among the answers.
+    pub fn reserve_answer(&mut self) -> AnswerKey {
+        let place = self.first_place + self.answers.len() as u64;
+        self.answers.push_back(None);
+        AnswerKey { connection: self.client.connection, place }
+    }
+
+    /// What its client has sent behind this request waits until that is answered.
+    pub fn wait_for(&mut self, request: AnswerKey) {
+        self.long_request = Some(request);
+    }
+
+    /// Fills a reserved place. Whether the next request has waited for that.
+    ///
+    /// # Panics
+    /// When it is filled already, or was never reserved.
+    pub fn answer(&mut self, key: AnswerKey, answer: Answer) -> bool {
+        let index = usize::try_from(key.place - self.first_place).expect("few answers wait");
+        self.due_bytes += answer.bytes();
+        let place = self.answers.get_mut(index).expect("an answer has a reserved place");
+        assert!(place.replace(answer).is_none(), "a request is answered once");
+        self.long_request.take_if(|request| *request == key).is_some()
+    }
+
+    /// The send under way is out: its segments, in order.
+    pub fn handle_sent(&mut self, now: Mono) -> Vec<Sending> {
+        let sent = self.take_sending();
+        if sent.iter().any(|sending| sending.owner.is_some()) {
+            let is_slow = now >= self.sending_since + TAKEN_SLOWLY;
+            self.has_sent_records = !is_slow;
+            if is_slow {
+                self.records_bytes_max = (self.records_bytes_max / 2).max(FIRST_RECORDS_BYTES);
+            }
+        }
+        sent
+    }
+
+    /// The send under way is over, or lost: its segments, in order.
+    pub fn take_sending(&mut self) -> Vec<Sending> {
+        self.sending.take().unwrap_or_default()
+    }
+
+    /// Segments of answers that were not sent, for giving their memory back.
+    pub fn unsent_answers(&mut self) -> impl Iterator<Item = Segment> {
+        self.due_bytes = 0;
+        self.answers.drain(..).flatten().flat_map(Answer::into_segments)
+    }
+
+    /// Starts what can be started: a send if answers are due and none is under way, a receive if there is credit and
+    /// room, the close if nothing is left to do.
+    pub fn poll<M>(&mut self, now: Mono, room: &mut FrameRoom, effects: &mut Effects<M>) {
+        self.poll_send(now, effects);
+        self.poll_room(room);
+        if self.phase == Phase::Closing {
+            if self.is_idle() && !self.close_asked && self.admission.may_leave(now) {
+                self.close_asked = true;
+                effects.push(Effect::Close { connection: self.client.connection });
+            }
+        } else if !self.receiving && !self.stalled && self.has_credit() {
+            self.poll_receive(now, room, effects);
+        }
+    }
+
+    /// Closes at once, whatever is under way.
+    pub fn abort<M>(&mut self, effects: &mut Effects<M>) {
+        self.close();
+        if !self.close_asked {
+            self.close_asked = true;
+            effects.push(Effect::Close { connection: self.client.connection });
+        }
+    }
+
+    fn poll_send<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+        if self.sending.is_some() || self.close_asked {
+            return;
+        }
+        let (mut segments, mut sending, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while let Some(Some(answer)) = self.answers.front() {
+            let (answer_segments, answer_bytes) = (answer.segments().len(), answer.bytes());
+            let full =
+                segments.len() + answer_segments > SEND_SEGMENTS_MAX || bytes + answer_bytes > SEND_BYTES_MAX;
+            if full && !segments.is_empty() {
+                break;
+            }
+            let answer = self.answers.pop_front().flatten();
+            self.first_place += 1;
+            bytes += answer_bytes;
+            self.due_bytes -= answer_bytes;
+            for Segment { bytes, owner, times } in answer.into_iter().flat_map(Answer::into_segments) {
+                segments.push(bytes);
+                sending.push(Sending { owner, times });
+            }
+        }
+        if !segments.is_empty() {
+            self.sending = Some(sending);
+            self.sending_since = now;
+            let time_for_large = Duration::from_secs((bytes / TAKEN_A_SECOND) as u64);
+            self.sending_until = now + TAKEN_WITHIN.max(time_for_large);
+            effects.push(Effect::Send { connection: self.client.connection, segments });
+        }
+    }
+
+    /// Room is held for as long as a large frame, or its beginning, lies here.
+    fn poll_room(&mut self, room: &mut FrameRoom) {
+        if !self.has_asked_room || self.receiving {
+            return;
+        }
+        // The beginning of the next frame may have come with the end of that one: it has room and time of its own.
+        let is_next = core::mem::take(&mut self.has_next_frame);
+        match self.large_frame_bytes().filter(|_| !is_next) {
+            None => {
+                self.has_asked_room = false;
+                room.give_back(self.client.connection);
+            }
+            Some(frame_bytes) if frame_bytes <= self.received.len() => {
+                room.handle_whole(self.client.connection);
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Receives into a buffer of the carrier's, or straight into one for more of a large frame if there is room.
+    fn poll_receive<M>(&mut self, now: Mono, room: &mut FrameRoom, effects: &mut Effects<M>) {
+        let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
+        let into = match rest {
+            None => None,
+            Some(frame_bytes) => {
+                (self.has_asked_room, self.has_next_frame) = (true, false);
+                if !room.ask(self.client.connection, frame_bytes, now) {
+                    return;
+                }
+                let mut into = self.take_received();
+                self.lent_bytes = into.len();
+                into.reserve(buffer_bytes(frame_bytes, into.len()) - into.len());
+                room.hold(self.client.connection, frame_bytes, into.capacity(), now);
+                Some(into)
+            }
+        };
+        self.receiving = true;
+        effects.push(Effect::Receive { connection: self.client.connection, into });
+    }
+
+    /// The length of the frame whose beginning lies here, if it is a large one.
+    fn large_frame_bytes(&self) -> Option<usize> {
+        let frame_bytes = self.protocol.frame_bytes(&self.received, self.frame_bytes_max());
+        frame_bytes.filter(|&frame_bytes| frame_bytes >= LARGE_FRAME_BYTES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ringmain_shard::event::Listener;
+    use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
+    use ringmain_wire::native::messages::ProduceRequest;
+
+    use super::*;
+
+    const PAYLOAD_BYTES: u32 = 8 << 20;
+
+    fn connection(slot: u32) -> Connection {
+        Connection::new(
+            Requester {
+                connection: ConnectionId { slot, generation: 0 },
+                listener: Listener::Kafka,
+                ends: None,
+                encryption: None,
+                user: None,
+                is_node_itself: false,
+            },
+            Protocol::Native,
+            FRAME_BYTES_MAX_DEFAULT,
+        )
+    }
+
+    /// Has received the head of a large frame.
+    fn half_way(slot: u32) -> Connection {
+        let mut connection = connection(slot);
+        connection.greet();
+        let request = ProduceRequest::default();
+        connection.keep(&frame::encode(Api::Produce.number(), false, 0, 1, &request, PAYLOAD_BYTES));
+        connection
+    }
+
+    /// Polls, and gives the capacity of the buffer that it wants to receive into; none if it is not read.
+    fn poll(connection: &mut Connection, room: &mut FrameRoom) -> Option<usize> {
+        let mut effects: Effects<()> = Vec::new();
+        connection.poll(Mono(0), room, &mut effects);
+        match effects.pop() {
+            Some(Effect::Receive { into, .. }) => Some(into.map_or(0, |into| into.capacity())),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn large_frames_that_stall_hold_no_more_than_there_is_room() {
+        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut stalled: Vec<Connection> = (0..100).map(half_way).collect();
+        let held: usize = stalled.iter_mut().filter_map(|connection| poll(connection, &mut room)).sum();
+        assert!(held >= PAYLOAD_BYTES as usize && held <= 64 << 20, "{held}");
+        let unread = stalled.iter().filter(|connection| !connection.receiving).count();
+        assert!(unread > 90, "{unread}");
+    }
+
+    #[test]
+    fn room_goes_back_when_a_frame_is_dealt_with_or_its_connection_closes() {
+        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut first = half_way(0);
+        assert!(poll(&mut first, &mut room).is_some());
+        let mut others: Vec<Connection> = (1..100).map(half_way).collect();
+        let unread: Vec<usize> =
+            (0..others.len()).filter(|&place| poll(&mut others[place], &mut room).is_none()).collect();
+        first.handle_received(Mono(0));
+        first.put_back(BytesMut::new(), 0);
+        poll(&mut first, &mut room);
+        let next = room.poll_admitted(Mono(0));
+        assert_eq!(next, Some(others[unread[0]].client.connection));
+        assert!(poll(&mut others[unread[0]], &mut room).is_some());
+        assert_eq!(room.poll_admitted(Mono(0)), None);
+        others[unread[0]].handle_received(Mono(0));
+        others[unread[0]].close();
+        poll(&mut others[unread[0]], &mut room);
+        assert_eq!(room.poll_admitted(Mono(0)), Some(others[unread[1]].client.connection));
+    }
+
+    #[test]
+    fn nobody_is_made_room_for_before_hello() {
+        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut connection = connection(0);
+        assert!(connection.frame_bytes_max() <= 16 * 1024);
+        connection.keep(&frame::encode(0, false, 0, 1, &ProduceRequest::default(), PAYLOAD_BYTES));
+        assert_eq!(poll(&mut connection, &mut room), Some(0));
+        connection.greet();
+        assert_eq!(connection.frame_bytes_max(), FRAME_BYTES_MAX_DEFAULT);
+    }
+
+    #[test]
+    fn who_takes_records_is_given_more_of_them_and_who_is_slow_less() {
+        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut connection = connection(0);
+        let mut given = Vec::new();
+        let (at_once, slowly) = (Duration::from_millis(1), Duration::from_secs(10));
+        for (owner, taken_after, asks_on) in [
+            (None, at_once, true),
+            (Some(ShardId(0)), at_once, false),
+            (None, at_once, false),
+            (None, at_once, true),
+            (Some(ShardId(1)), at_once, true),
+            (Some(ShardId(1)), at_once, true),
+            (Some(ShardId(1)), slowly, true),
+            (Some(ShardId(1)), slowly, true),
+        ] {
+            given.push(connection.records_bytes_max() / 1024);
+            let key = connection.reserve_answer();
+            connection.answer(
+                key,
+                Answer::Made(Segment { bytes: Bytes::from_static(b"some"), owner, times: None }),
+            );
+            poll(&mut connection, &mut room);
+            connection.handle_sent(Mono(0) + taken_after);
+            if asks_on {
+                connection.handle_received(Mono(0));
+            }
+        }
+        given.push(connection.records_bytes_max() / 1024);
+        assert_eq!(given, [256, 256, 256, 256, 512, 1024, 2048, 1024, 512]);
+    }
+
+    #[test]
+    fn an_answer_is_untaken_after_a_while() {
+        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut connection = connection(0);
+        let key = connection.reserve_answer();
+        let bytes = Bytes::from_static(b"answer");
+        connection.answer(key, Answer::Made(Segment { bytes, owner: None, times: None }));
+        assert!(!connection.is_untaken(Mono(0) + TAKEN_WITHIN), "nothing is sent");
+        poll(&mut connection, &mut room);
+        assert!(!connection.is_untaken(Mono(1)));
+        assert!(connection.is_untaken(Mono(0) + TAKEN_WITHIN));
+        connection.handle_sent(Mono(1));
+        assert!(!connection.is_untaken(Mono(0) + TAKEN_WITHIN));
+
+        let key = connection.reserve_answer();
+        let bytes = Bytes::from(vec![0; 60 * TAKEN_A_SECOND]);
+        connection.answer(key, Answer::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
+        poll(&mut connection, &mut room);
+        assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");
+        assert!(connection.is_untaken(Mono(0) + Duration::from_secs(60)));
+    }
+}

@@ -1,0 +1,165 @@
+//! Other nodes: what happens on connections with them goes to [`Links`].
+
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::{Event, Listener};
+use ringmain_shard::time::{Mono, Now};
+
+use super::ShardHost;
+use super::mail::Mail;
+use crate::cluster::{Acceptance, Cluster};
+use crate::host::StartHistory;
+use crate::peer::{Links, Proof};
+
+impl ShardHost {
+    /// The same shard as one of a node that has peers.
+    #[must_use]
+    pub fn linked(self, mut links: Links) -> Self {
+        links.set_instance(self.identity.seed);
+        let peers = links.status().map(|status| status.node);
+        let cluster = Cluster::new(links.introduction(), peers, self.identity.seed);
+        let port = links.introduction().ports.first().copied().unwrap_or(0);
+        let mut host = Self { cluster: Some(cluster), links: Some(links), ..self };
+        host.growth.site.port = port;
+        // There is no connection yet that would have to end.
+        host.follow_members(&mut Vec::new());
+        host
+    }
+
+    /// The same; other nodes find it at `host` if that is known, and it is in that rack.
+    #[must_use]
+    pub fn with_site(mut self, host: Option<String>, rack: Option<String>) -> Self {
+        (self.growth.site.host, self.growth.site.rack) = (host.unwrap_or_default(), rack);
+        self.links.iter_mut().for_each(|links| links.set_host(&self.growth.site.host));
+        self
+    }
+
+    /// The same as a node that is alone until another one asks to join it. To be called behind all that is said of other nodes.
+    #[must_use]
+    pub fn alone_for_now(mut self) -> Self {
+        self.cluster.iter_mut().for_each(|cluster| cluster.lease.starts_valid = true);
+        self.growth.dormant = self.cluster.take().map(Box::new);
+        self
+    }
+
+    /// Sets whether the data directory is still unused, so that a cluster which claims this node stops it.
+    #[must_use]
+    pub fn with_new_directory(mut self, is_new: bool) -> Self {
+        self.growth.is_directory_new = is_new;
+        self
+    }
+
+    /// The same, reading old records for copies on other nodes at so many bytes a second.
+    #[must_use]
+    pub fn with_catch_up_rate(mut self, bytes_per_second: u64) -> Self {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.replicas.set_catch_up_rate(bytes_per_second);
+        }
+        self
+    }
+
+    /// The same; native clients of other nodes are told to look for this one at `host`, instead of where those find it.
+    #[must_use]
+    pub fn with_native_host(mut self, host: String) -> Self {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.set_native_host(host);
+        }
+        self
+    }
+
+    /// The same; where most disks are lost for good, it goes on with what it has.
+    #[must_use]
+    pub fn with_loss_accepted(mut self, is_accepted: bool) -> Self {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.accepts_loss = is_accepted.then_some(Acceptance::Flag);
+        }
+        self
+    }
+
+    /// Sets the earlier starts on this data directory, which are compared with what other nodes remember of it.
+    #[must_use]
+    pub fn with_former_ends(mut self, history: impl Into<StartHistory>) -> Self {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.past.history = history.into();
+        }
+        self
+    }
+
+    /// Its connections with other nodes; none where it has no peers.
+    pub fn links(&self) -> Option<&Links> {
+        self.links.as_ref()
+    }
+
+    /// Deals with an event of a connection with another node; gives any other back.
+    pub(super) fn handle_link<'a>(
+        &mut self,
+        now: Now,
+        event: Event<'a, Mail>,
+        effects: &mut Effects<Mail>,
+    ) -> Option<Event<'a, Mail>> {
+        let Some(links) = &mut self.links else { return Some(event) };
+        let Now { mono, .. } = now;
+        match event {
+            Event::Accepted { connection, listener: Listener::Peer, encryption, ends } => {
+                links.handle_accepted(mono, connection, (Proof::of(encryption.as_ref()), ends), effects);
+            }
+            Event::Connected { dial, connection, encryption } => {
+                let proof = Proof::of(encryption.as_ref());
+                links.handle_connected(mono, dial, connection, proof, effects);
+            }
+            Event::ConnectFailed { dial, error } => links.handle_connect_failed(mono, dial, &error),
+            Event::Received { connection, data } if links.has(connection) => {
+                if let Some(mut arrived) = links.handle_received(mono, connection, data, effects) {
+                    while let Some(frame) = arrived.next_frame() {
+                        self.handle_peer_frame(now, &frame, effects);
+                    }
+                    if let Some(links) = &mut self.links {
+                        links.give_back(mono, arrived, effects);
+                    }
+                }
+            }
+            Event::Sent { connection, .. } if links.has(connection) => links.handle_sent(connection),
+            Event::Closed { connection, .. } if links.has(connection) => {
+                links.handle_closed(mono, connection);
+            }
+            other => return Some(other),
+        }
+        // Before anything is sent on a new connection: another process may be there.
+        self.handle_link_events(now.mono, effects);
+        None
+    }
+
+    /// Dials and sends what is due.
+    pub(super) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if let Some(links) = &mut self.links {
+            links.poll(now, effects);
+        }
+        self.handle_link_events(now, effects);
+    }
+
+    fn handle_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        while let Some(event) = self.links.as_mut().and_then(Links::poll_event) {
+            self.handle_link_event(now, event, effects);
+        }
+        while let Some(peer) = self.links.as_mut().and_then(Links::poll_hung_up) {
+            self.congestion.forget_peer(peer);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{NodeId, ShardId};
+
+    use super::*;
+    use crate::host::testing::{config, connect_with_other};
+    use crate::peer::{Introduction, PeerAddress};
+
+    #[test]
+    fn copies_hear_of_a_new_connection_before_anything_is_sent_on_it() {
+        let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
+        let address = PeerAddress { node: NodeId(2), host: "broker".to_owned(), port: 1 };
+        let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), vec![address]));
+        connect_with_other(&mut host);
+        assert!(host.cluster.as_ref().unwrap().replicas.is_heard(NodeId(2)));
+    }
+}

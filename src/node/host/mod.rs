@@ -1,0 +1,564 @@
+//! What one shard of a broker does with connections, requests and mail: logic without IO.
+//!
+//! Must never import: sockets, files, clocks, randomness, threads. [`ShardHost`] is a
+//! [`Host`]; the ring drives it in production, the simulator in tests.
+//!
+//! Reading order: `connection` (bytes to frames), `dispatch` (frames to requests), `mail` and `requests` (what waits),
+//! `lifecycle` (stopping). Records are dealt with in `data`, topics in [`metadata`](ringmain_metadata).
+
+pub mod connection;
+pub mod mail;
+
+pub(crate) mod answer;
+pub(crate) mod audit;
+pub(crate) mod awaited;
+pub(crate) mod congestion;
+pub(crate) mod dispatch;
+pub(crate) mod faults;
+pub(crate) mod former_logs;
+pub(crate) mod frame_room;
+pub(crate) mod lending;
+pub(crate) mod lifecycle;
+pub(crate) mod links;
+pub(crate) mod logins;
+pub(crate) mod long_answers;
+pub(crate) mod mutations;
+pub(crate) mod peers;
+pub(crate) mod permissions;
+pub(crate) mod phase;
+pub(crate) mod post;
+pub(crate) mod protocol;
+pub(crate) mod releasing;
+pub(crate) mod reply;
+pub(crate) mod requester;
+pub(crate) mod requests;
+pub(crate) mod seating;
+pub(crate) mod slow_clients;
+pub(crate) mod stages;
+pub(crate) mod stats;
+pub mod surroundings;
+pub(crate) mod throttling;
+pub(crate) mod truncation;
+pub(crate) mod turns;
+
+#[cfg(test)]
+pub(crate) mod testing;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ringmain_access::wrong_port::WrongPorts;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::controller::{self, Controller};
+use ringmain_metadata::health::full_disk_words;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
+use ringmain_shard::host::Host;
+use ringmain_shard::partition::Partition;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, Completion, Store, StoreConfig, Ticket};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
+use ringmain_wire::native::messages::ShardEndpoint;
+
+use crate::cluster::Cluster;
+use crate::cluster::drivers::Drivers;
+use crate::cluster::growth::Growth;
+pub use crate::cluster::growth::{DISK_LOST, claim_parts};
+pub use crate::cluster::set_back::StartHistory;
+use crate::data::PartError;
+use crate::data::list_offsets::Lookings;
+use crate::data::order::Refusals;
+use crate::data::records::RecordJudge;
+use crate::groups::Groups;
+use crate::hot::Hot;
+use crate::kafka::{KafkaSettings, Portions, Seeking};
+use crate::metadata::adjusting::Adjusting;
+use crate::metadata::leaving::Leaving;
+use crate::metadata::producer_ids::ProducerIds;
+use crate::peer::Links;
+use crate::transactions::Transactions;
+use audit::Audit;
+use congestion::Congestion;
+use connection::{Connection, Protocol};
+use faults::Faults;
+use former_logs::FormerLogRemoval;
+pub use former_logs::FormerLogs;
+use frame_room::FrameRoom;
+pub use lending::LENT_BYTES_MAX_DEFAULT;
+use lending::Lending;
+use lifecycle::Life;
+use logins::LoginDesk;
+use long_answers::LongAnswers;
+use mail::Mail;
+use peers::{Asking, Peers};
+use requester::Requester;
+use requests::{Asker, Requests, Waiting};
+use slow_clients::SlowClients;
+use stages::Stages;
+use surroundings::EncryptionTold;
+use throttling::Throttling;
+pub use truncation::Truncated;
+use turns::Turns;
+
+/// Who this shard is.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// Names the cluster for ever.
+    pub cluster_id: [u8; 16],
+    /// The node.
+    pub node: NodeId,
+    /// This shard of it.
+    pub shard: ShardId,
+    /// How many shards it has.
+    pub shards: u16,
+    /// Where each listens.
+    pub endpoints: Vec<ShardEndpoint>,
+    /// Largest frame accepted, in bytes.
+    pub frame_bytes_max: u32,
+    /// Distinguishes this start of the node from all others; topic ids follow from it.
+    pub seed: u64,
+}
+
+/// Everything that a shard starts with.
+#[derive(Debug)]
+pub struct HostConfig {
+    /// Who it is.
+    pub identity: Identity,
+    /// How its store is run.
+    pub store: StoreConfig,
+    /// Bytes of its memory that may be in answers which clients have not taken, and one batch.
+    pub lent_bytes_max: usize,
+    /// The topics, as the metadata log holds them.
+    pub catalog: Catalog,
+    /// Its partitions, as recovery found them: all that the catalog gives it, and for shard 0 the metadata log.
+    pub partitions: Vec<Partition>,
+    /// Partitions of the whole node that were found damaged.
+    pub damaged: BTreeSet<PartitionId>,
+    /// Logs of former starts, for shard 0.
+    pub former_logs: Option<FormerLogs>,
+}
+
+/// One shard of a broker.
+#[derive(Debug)]
+pub struct ShardHost {
+    pub(crate) identity: Identity,
+    pub(crate) store: Store,
+    pub(crate) catalog: Catalog,
+    pub(crate) damaged: BTreeSet<PartitionId>,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// On shard 0.
+    pub(crate) controller: Option<Controller>,
+    pub(crate) connections: BTreeMap<ConnectionId, Connection>,
+    pub(crate) requests: Requests,
+    pub(crate) peers: Peers,
+    /// With other nodes.
+    pub(crate) links: Option<Links>,
+    /// On a node that has peers.
+    pub(crate) cluster: Option<Cluster>,
+    pub(crate) growth: Growth,
+    pub(crate) drivers: Drivers,
+    pub(crate) producer_ids: ProducerIds,
+    pub(crate) groups: Groups,
+    pub(crate) frame_room: FrameRoom,
+    pub(crate) congestion: Congestion,
+    pub(crate) portions: Portions,
+    pub(crate) seeking: Seeking,
+    pub(crate) record_judge: RecordJudge,
+    pub(crate) refusals: Refusals,
+    pub(crate) lending: Lending,
+    pub(crate) slow_clients: SlowClients,
+    pub(crate) wrong_ports: WrongPorts,
+    pub(crate) encryption: Option<EncryptionTold>,
+    pub(crate) faults: Faults,
+    pub(crate) stages: Stages,
+    pub(crate) turns: Turns,
+    pub(crate) long_answers: LongAnswers,
+    pub(crate) adjusting: Adjusting,
+    pub(crate) leaving: Leaving,
+    pub(crate) lookings: Lookings,
+    pub(crate) login_desk: LoginDesk,
+    pub(crate) audit: Audit,
+    pub(crate) throttling: Throttling,
+    pub(crate) hot: Hot,
+    pub(crate) life: Life,
+    pub(crate) kafka: KafkaSettings,
+    pub transactions: Transactions,
+    pub(crate) traces: Option<Box<crate::traces::Traces>>,
+    /// On shard 0.
+    pub(crate) former_logs: Option<FormerLogRemoval>,
+    /// Shard 0 knows that nothing here rests on logs of former starts.
+    pub(crate) told_former_logs: bool,
+    pub(crate) truncated: VecDeque<Truncated>,
+    /// Connections that may have something to start.
+    pub(crate) touched: Vec<ConnectionId>,
+    /// Connections whose next frame no longer waits.
+    pub(crate) resumed: Vec<ConnectionId>,
+}
+
+impl ShardHost {
+    /// A shard that serves as soon as its log is ready; see [`is_ready`](Self::is_ready).
+    pub fn new(config: HostConfig) -> Self {
+        let topics: Vec<TopicId> = config.catalog.topics().map(|topic| topic.id).collect();
+        let mut host = Self::of(config);
+        topics.into_iter().for_each(|topic| host.set_limits(topic));
+        host
+    }
+
+    fn of(config: HostConfig) -> Self {
+        let HostConfig { identity, store, lent_bytes_max, catalog, partitions, damaged, former_logs } =
+            config;
+        let is_first = identity.shard == ShardId(0);
+        Self {
+            leader_epoch: store.leader_epoch,
+            store: Store::new(store, partitions),
+            growth: Growth::new(&catalog),
+            catalog,
+            damaged,
+            controller: is_first.then(|| Controller::new(identity.seed)),
+            connections: BTreeMap::new(),
+            requests: Requests::default(),
+            peers: Peers::new(identity.shards),
+            links: None,
+            cluster: None,
+            drivers: Drivers::default(),
+            producer_ids: ProducerIds::default(),
+            groups: Groups::new(identity.shards, identity.shard, identity.seed),
+            frame_room: FrameRoom::new(Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max)),
+            congestion: Congestion::default(),
+            portions: Portions::default(),
+            seeking: Seeking::default(),
+            record_judge: RecordJudge::default(),
+            refusals: Refusals::default(),
+            lending: Lending::within(lent_bytes_max),
+            slow_clients: SlowClients::default(),
+            wrong_ports: WrongPorts::default(),
+            encryption: None,
+            faults: Faults::default(),
+            stages: Stages::default(),
+            turns: Turns::default(),
+            long_answers: LongAnswers::default(),
+            adjusting: Adjusting::default(),
+            leaving: Leaving::default(),
+            lookings: Lookings::default(),
+            login_desk: LoginDesk::default(),
+            audit: Audit::default(),
+            throttling: Throttling::new(identity.shards),
+            hot: Hot::new(identity.shards),
+            life: Life::Serving,
+            kafka: KafkaSettings::default(),
+            transactions: Transactions::new(identity.shards),
+            traces: None,
+            former_logs: former_logs.map(|logs| FormerLogRemoval::new(logs, identity.shards)),
+            told_former_logs: false,
+            truncated: VecDeque::new(),
+            touched: Vec::new(),
+            resumed: Vec::new(),
+            identity,
+        }
+    }
+
+    /// Whether records can be appended: the first log file is there.
+    pub fn is_ready(&self) -> bool {
+        self.store.is_ready()
+    }
+
+    /// Its partitions and log, for tests and figures.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Faults of the disk met since the start: damage found, reads that failed.
+    pub fn storage_faults(&self) -> u64 {
+        self.faults.met()
+    }
+
+    /// Keeps no more than so many segment files open for reading.
+    pub fn set_segment_files_max(&mut self, files_max: usize) {
+        self.store.set_segment_files_max(files_max);
+    }
+
+    /// Room is kept in the data directory from now on.
+    pub fn set_room_kept(&mut self) {
+        self.store.set_room_kept();
+    }
+
+    /// The broker wrote last at `time`.
+    pub fn set_last_seen(&mut self, time: TimestampMs) {
+        self.store.set_last_seen(time);
+    }
+
+    /// Its topics.
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Lets the records of a partition of this shard below `offset` go.
+    ///
+    /// # Errors
+    /// See [`Store::move_log_start`].
+    pub fn move_log_start(&mut self, partition: PartitionId, offset: Offset) -> Result<(), Reason> {
+        self.store.move_log_start(partition, offset, None)
+    }
+
+    fn handle_mail(&mut self, now: Now, from: ShardId, mail: Mail, effects: &mut Effects<Mail>) {
+        match mail {
+            Mail::Produce { request, acks, batches, sent } => {
+                self.stages.handle_mail(now.mono, sent);
+                self.handle_sent_by_shard(now, (from, request), acks, batches, effects);
+            }
+            Mail::Produced { request, parts, paces, sent } => {
+                self.hot.handle_paces(now.mono, from, &paces);
+                self.stages.handle_mail(now.mono, sent);
+                self.peers.handle_over(from, Asking::Produce);
+                self.handle_produced_there(now.mono, from, request, parts);
+            }
+            Mail::Fetches { letter } => self.handle_fetch_post(now.mono, from, letter, effects),
+            Mail::ListOffsets { request, parts } => {
+                self.list_offsets_here(Asker::Shard(from, request), parts, effects);
+            }
+            Mail::ListedOffsets { request, parts } => {
+                self.peers.handle_over(from, Asking::Request);
+                self.handle_listed_offsets(request, parts);
+            }
+            Mail::Tasks { request, tasks } => self.do_tasks_here(from, request, &tasks, effects),
+            Mail::TasksDone { request, parts } => {
+                self.peers.handle_over(from, Asking::Request);
+                self.handle_tasks_done(request, parts);
+            }
+            Mail::AskStats { request, question } => {
+                let mail = Mail::Stats { request, report: self.report(question) };
+                effects.push(Effect::Mail { to: from, mail });
+            }
+            Mail::Stats { request, report } => {
+                self.peers.handle_over(from, Asking::Request);
+                self.handle_report(request, report);
+            }
+            Mail::Command { request, command } => {
+                self.handle_command(controller::Origin { shard: from, request }, command);
+            }
+            Mail::Metadata { letter } => self.handle_metadata_post(now.mono, from, letter, effects),
+            Mail::Applied => self.handle_applied(effects),
+            Mail::Groups { letter } => self.handle_group_post(now, from, letter, effects),
+            Mail::Transactions { letter } => self.handle_transaction_post(from, letter),
+            Mail::Quotas { letter } => self.throttling.handle_post(now.mono, from, letter),
+            Mail::FormerLogsSettled => self.handle_shard_settled(effects),
+            Mail::Drained => self.peers.handle_drained(from),
+        }
+    }
+
+    /// A batch was taken, here or by the node that leads its partition, or was not.
+    pub(crate) fn complete(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        result: Result<Appended, PartError>,
+        effects: &mut Effects<Mail>,
+    ) {
+        self.trace_settled(now, ticket, &result);
+        let (request, part) = requests::of_ticket(ticket);
+        match self.requests.get_mut(request) {
+            Some(Waiting::Produce(_)) => self.handle_produced(now, request, part, result),
+            Some(Waiting::RemoteProduce(_)) => {
+                self.handle_remote_produced(now, request, part, result, effects);
+            }
+            Some(&mut Waiting::PeerProduce { peer, request: theirs, append_time }) => {
+                self.requests.remove(request);
+                self.answer_peer(peer, theirs, append_time, result);
+            }
+            Some(Waiting::LocalTasks(_)) => self.handle_records_deleted(request, part, result, effects),
+            Some(Waiting::Change) => {
+                self.requests.remove(request);
+                self.handle_change_logged(result.map_err(PartError::for_broker), effects);
+            }
+            Some(&mut Waiting::GroupsAppend(partition, append)) => {
+                self.requests.remove(request);
+                self.groups.note_appended(partition, append, result.map_err(PartError::for_broker));
+            }
+            Some(Waiting::ForTransaction(_)) => self.handle_stored_for_transaction(request, result),
+            other => unreachable!("a batch was taken that nobody waits for: {other:?}"),
+        }
+    }
+
+    /// Tells who waited for batches what became of them.
+    fn handle_completions(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.trace_progress(now);
+        while let Some(Completion { ticket, result }) = self.store.poll_completion() {
+            let result = result.map_err(|code| match code {
+                Reason::TimedOut => self.why_timed_out(),
+                code => code.into(),
+            });
+            self.complete(now, ticket, result, effects);
+        }
+    }
+
+    /// Carries on what the store has completed.
+    pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.handle_completions(now, effects);
+        while let Some(ticket) = self.store.poll_woken() {
+            let (request, _) = requests::of_ticket(ticket);
+            self.retry_fetch_here(request, effects);
+        }
+        while let Some(read) = self.store.poll_read() {
+            match self.cluster.as_mut().filter(|cluster| cluster.replicas.waits_for(read.ticket)) {
+                Some(cluster) => cluster.replicas.handle_read(now, read, &self.store),
+                None => self.handle_segment_read(now, read, effects),
+            }
+        }
+        while let Some(fault) = self.store.poll_fault() {
+            if let Some(telling) = self.faults.handle(now, fault) {
+                telling.tell(&self.catalog);
+            }
+        }
+        let words = full_disk_words(self.cluster.is_some());
+        self.faults.note_room(self.identity.shard, self.store.lacks_disk_room(), words);
+        self.faults.note_clock(self.identity.shard, self.store.held_back());
+        self.poll_former_logs(effects);
+    }
+}
+
+impl Host for ShardHost {
+    type Mail = Mail;
+
+    fn begin(&mut self, now: Now) {
+        self.begin_in_cluster(now.mono);
+    }
+
+    fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
+        self.stages.handle_time(now.mono);
+        self.store.handle_time(now.mono);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.replicas.handle_time(now.mono, &mut self.store);
+        }
+        let Some(event) = self.handle_link(now, event, effects) else { return };
+        match event {
+            Event::Accepted { connection, listener, ends, encryption } => {
+                let protocol = match listener {
+                    Listener::Native => Protocol::Native,
+                    Listener::Kafka | Listener::KafkaTls => Protocol::Kafka,
+                    Listener::Peer => unreachable!("who has no peers does not listen for any"),
+                };
+                let encryption = encryption.map(Arc::new);
+                let client =
+                    Requester { connection, listener, ends, encryption, user: None, is_node_itself: false };
+                self.handle_accepted(now.mono, client, protocol, effects);
+            }
+            Event::Received { connection, data: Received::Lent(data) } => {
+                self.handle_lent(now, connection, data, effects);
+            }
+            Event::Received { connection, data: Received::Filled(buffer) } => {
+                self.handle_filled(now, connection, buffer, effects);
+            }
+            Event::Sent { connection, segments } => self.handle_sent(now.mono, connection, segments),
+            Event::Closed { connection, unsent } => self.handle_closed(connection, unsent, effects),
+            Event::Connected { dial, .. } | Event::ConnectFailed { dial, .. } => {
+                unreachable!("{dial:?} was not asked for")
+            }
+            Event::File { token, result } => {
+                if !self.handle_former_logs_step(now.mono, token, &result, effects) {
+                    self.store.handle_file(now, token, result, effects);
+                    self.handle_store(now.mono, effects);
+                }
+            }
+            Event::Inspected { inspected } => self.store.handle_inspected(now, inspected),
+            Event::Compacted { compacted } => self.store.handle_compacted(now, compacted, effects),
+            Event::Computed { token, result } => self.handle_password_checked(now.mono, token, result),
+            Event::Mail { from, mail } => self.handle_mail(now, from, mail, effects),
+            Event::Shutdown => self.handle_shutdown(now.mono, effects),
+        }
+    }
+
+    fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        self.let_awaited_go(now, effects);
+    }
+
+    fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        self.stages.handle_time(now.mono);
+        self.poll_listings(now.mono);
+        self.poll_heat(now.mono);
+        self.unmute(now.mono);
+        self.resume_connections(now, effects);
+        self.resume_producers(now, effects);
+        while let Some(request) = self.requests.pop_due(now.mono) {
+            self.finish_fetch_here(request, effects);
+        }
+        self.store.answer_held_up(now.mono);
+        self.retry_former_logs(now.mono, effects);
+        self.handle_store(now.mono, effects);
+        // Until nothing more goes out or comes back by itself: only an event can wake who waits then.
+        while self.poll_lending(effects) {
+            self.handle_store(now.mono, effects);
+        }
+        self.poll_handing_over(now.mono, effects);
+        self.poll_transactions(now, effects);
+        self.poll_groups(now, effects);
+        self.poll_adjusting(effects);
+        self.poll_leaving(effects);
+        self.poll_lookings(effects);
+        // Before the store, so that closing the log lets its last group go in this very turn.
+        self.poll_life(now.mono, effects);
+        self.resume_portions(now, effects);
+        self.poll_cluster(now.mono, effects);
+        self.poll_growth(now, effects);
+        self.answer_changes_without_room(now.mono, effects);
+        // It decides on what is applied, which may have changed just now.
+        self.poll_controller(now.wall, effects);
+        let before_writes = effects.len();
+        self.store.finish_turn(now, effects);
+        // What other copies lack is read for them behind the log's own write.
+        self.feed_copies(now.mono, effects);
+        self.send_ahead_of(before_writes, now.mono, effects);
+        self.watch_cluster(now);
+        self.cut_off_slow_clients(now.mono, effects);
+        self.cut_off_strangers(now.mono, effects);
+        self.audit.tell(now.mono);
+        self.poll_long_answers();
+        self.poll_touched(now.mono, effects);
+        while let Some(id) = self.frame_room.poll_admitted(now.mono) {
+            self.poll_connection(now.mono, id, effects);
+        }
+        self.poll_links(now.mono, effects);
+        self.poll_metadata_post(effects);
+        self.poll_fetch_post(effects);
+        self.poll_quota_post(now.mono, effects);
+        self.stages.finish_turn();
+    }
+
+    fn handle_turn(&mut self, began: Mono, ended: Mono) {
+        self.turns.handle(began, ended);
+    }
+
+    fn handle_work(&mut self, took: Duration) {
+        self.hot.handle_work(took);
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        let former_logs = self.former_logs.as_ref().filter(|_| self.life == Life::Serving);
+        let deadlines = [
+            self.store.deadline(),
+            self.requests.deadline(),
+            self.life.deadline(),
+            self.frame_room.deadline(),
+            self.congestion.deadline(),
+            self.portions.deadline(),
+            self.slow_clients.deadline(),
+            self.groups.deadline(),
+            self.transactions.deadline(),
+            self.long_answers.deadline(),
+            self.adjusting.deadline(),
+            self.leaving.deadline(),
+            self.lookings.deadline(),
+            self.login_desk.deadline(),
+            self.audit.deadline(),
+            self.throttling.deadline(self.catalog.quotas()),
+            self.controller.as_ref().and_then(Controller::deadline),
+            self.turns.deadline(),
+            self.growth.deadline(),
+            former_logs.and_then(FormerLogRemoval::deadline),
+            self.links.as_ref().and_then(Links::deadline),
+            self.cluster.as_ref().and_then(Cluster::deadline),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+}

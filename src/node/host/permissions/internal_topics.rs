@@ -1,0 +1,41 @@
+//! Guards for the settings of the broker's own topics, shared by all protocols. The settings of consumer groups are stored among those of
+//! `__consumer_offsets`, and need the permission of their group however a client reaches them.
+
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_access::vouching::KEYS_TOPIC;
+use ringmain_metadata::controller::{Command, Refusal};
+use ringmain_metadata::group_settings::group_of_key;
+use ringmain_shard::reason::Reason;
+
+use super::{Judge, words};
+use crate::host::ShardHost;
+use crate::host::requester::Requester;
+
+/// Why this client may not send a command to the controller, although it has the permission that its API asks for.
+pub(crate) fn refuse_command(host: &ShardHost, from: &Requester, command: &Command) -> Option<Refusal> {
+    if let Some(refusal) = command.refuse_to_clients() {
+        return Some(refusal);
+    }
+    match command {
+        Command::Create(create) if create.name == KEYS_TOPIC && !from.is_node_itself => Some(Refusal {
+            reason: Reason::InvalidTopicName,
+            message: format!(
+                "topic {KEYS_TOPIC:?} is the broker's own, which creates it when needed; use another name"
+            ),
+        }),
+        Command::Alter(alter) => {
+            let keys = alter.set.iter().map(|entry| &entry.key).chain(&alter.unset);
+            let mut groups = keys.filter_map(|key| group_of_key(&alter.name, key)).map(Resource::group);
+            let operation = Operation::AlterConfigs;
+            let denied = groups.find(|&group| !host.permits(from, &"AlterConfigs", operation, group))?;
+            Some(Refusal { reason: Reason::NotPermitted, message: words(from, operation, denied) })
+        }
+        _ => None,
+    }
+}
+
+/// Whether a client may see one setting of a topic.
+pub(crate) fn shows_setting(judge: Judge<'_>, from: &Requester, topic: &str, key: &str) -> bool {
+    let may_see = |resource| judge.grants(from, Operation::DescribeConfigs, resource);
+    may_see(Resource::topic(topic)) && group_of_key(topic, key).map(Resource::group).is_none_or(may_see)
+}

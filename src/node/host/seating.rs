@@ -1,0 +1,338 @@
+//! Holds clients to the limits of connections.
+//!
+//! A Kafka client that is one too many is closed at once: its protocol has no words for that. A native one is kept until its hello, and
+//! told. The HTTP gateway comes as a native client, and counts no more from when it has shown its secret.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ringmain_access::seats::{Full, Seat, Seats};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::messages::Counter;
+
+use super::ShardHost;
+use super::mail::Mail;
+use super::requester::Requester;
+
+/// Who has no seat is kept so long to hear of it, or to prove to be the gateway.
+const KEPT_FOR: Duration = Duration::from_secs(5);
+/// So many of them a shard; further ones from other hosts are closed without a word.
+const KEPT_MAX: usize = 256;
+/// Between two lines about refused connections: clients try again and again.
+const REPEAT_EVERY: Duration = Duration::from_secs(60);
+
+/// The connections of one shard, as the limits see them. Its seats have the view of the node.
+#[derive(Debug, Default)]
+pub(crate) struct Seating {
+    seats: Arc<Seats>,
+    /// How many connections this shard takes whatever is set; 0 where nobody has said.
+    room: u64,
+    seated: BTreeMap<ConnectionId, Seat>,
+    /// Those that are one too many, why, and when they end.
+    unseated: BTreeMap<ConnectionId, (Full, Mono)>,
+    ends: BTreeSet<(Mono, ConnectionId)>,
+    opened: u64,
+    closed: u64,
+    refused: u64,
+    told_at: Option<Mono>,
+    untold: u64,
+}
+
+/// What becomes of a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Placed {
+    Seated,
+    /// It is served nothing, and ends soon unless it is the gateway's.
+    Unseated,
+    Refused,
+}
+
+impl Seating {
+    fn place(&mut self, now: Mono, from: &Requester, seat: Result<Seat, Full>) -> Placed {
+        match seat {
+            Ok(seat) => {
+                self.seated.insert(from.connection, seat);
+                self.opened += 1;
+                Placed::Seated
+            }
+            Err(full)
+                if from.listener == Listener::Native
+                    && (self.unseated.len() < KEPT_MAX || from.is_of_this_host()) =>
+            {
+                self.unseated.insert(from.connection, (full, now + KEPT_FOR));
+                self.ends.insert((now + KEPT_FOR, from.connection));
+                Placed::Unseated
+            }
+            Err(full) => {
+                self.refused += 1;
+                self.tell(now, from, full);
+                Placed::Refused
+            }
+        }
+    }
+
+    /// Why a connection has no seat, if it has none. That is for its client, and now and then for the log.
+    pub(crate) fn turn_away(&mut self, now: Mono, from: &Requester) -> Option<Full> {
+        let &(full, _) = self.unseated.get(&from.connection)?;
+        self.tell(now, from, full);
+        Some(full)
+    }
+
+    /// Takes a connection's seat away, if it has one.
+    pub(super) fn vacate(&mut self, id: ConnectionId) -> bool {
+        self.seated.remove(&id).is_some()
+    }
+
+    /// A connection is the gateway's, and needs no seat.
+    pub(crate) fn handle_vouched(&mut self, id: ConnectionId) {
+        self.seated.remove(&id);
+        self.opened += u64::from(self.forget_unseated(id));
+    }
+
+    /// A connection has ended that was not refused at once.
+    pub(crate) fn handle_closed(&mut self, id: ConnectionId) {
+        self.seated.remove(&id);
+        if self.forget_unseated(id) {
+            self.refused += 1;
+        } else {
+            self.closed += 1;
+        }
+    }
+
+    /// When somebody without a seat has been kept long enough.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.ends.first().map(|&(end, _)| end)
+    }
+
+    fn forget_unseated(&mut self, id: ConnectionId) -> bool {
+        let Some((_, end)) = self.unseated.remove(&id) else { return false };
+        self.ends.remove(&(end, id));
+        true
+    }
+
+    fn tell(&mut self, now: Mono, from: &Requester, full: Full) {
+        if self.told_at.is_some_and(|told_at| now.since(told_at) < REPEAT_EVERY) {
+            self.untold += 1;
+            return;
+        }
+        self.told_at = Some(now);
+        let untold = core::mem::take(&mut self.untold);
+        let client = from.address().map_or_else(String::new, |address| address.to_string());
+        tracing::warn!(%client, untold, "a connection is refused: {full}");
+    }
+}
+
+impl ShardHost {
+    /// Its connections count among these, as those of the other shards do. It has `room` for so many itself.
+    pub fn set_seats(&mut self, seats: Arc<Seats>, room: usize) {
+        self.login_desk.seating.seats = seats;
+        self.login_desk.seating.room = room as u64;
+    }
+
+    /// Somebody has connected. On a full node the newcomer gets the seat of one who has to log in and has not: silence must not keep users out.
+    pub(super) fn seat(&mut self, now: Mono, from: &Requester, effects: &mut Effects<Mail>) -> Placed {
+        let mut seat = self.login_desk.seating.seats.take(from.address());
+        if matches!(seat, Err(Full::Node(_))) && self.unseat_oldest_stranger(effects) {
+            seat = self.login_desk.seating.seats.take(from.address());
+        }
+        self.login_desk.seating.place(now, from, seat)
+    }
+
+    /// Connections without a seat end whose clients have said nothing.
+    pub(super) fn cut_off_unseated(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let seating = &mut self.login_desk.seating;
+        while seating.deadline().is_some_and(|end| end <= now)
+            && let Some((_, id)) = seating.ends.pop_first()
+        {
+            if let Some(connection) = self.connections.get_mut(&id) {
+                seating.turn_away(now, connection.client());
+                connection.abort(effects);
+            }
+        }
+    }
+
+    /// What has become of this shard's connections.
+    pub(super) fn connection_counters(&self) -> impl Iterator<Item = Counter> {
+        let Seating { opened, closed, refused, .. } = self.login_desk.seating;
+        let counters = [
+            ("connections_opened_total", opened),
+            ("connections_closed_total", closed),
+            ("connections_refused_total", refused),
+        ];
+        counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+
+    /// How many connections this shard takes.
+    pub(super) fn room_counter(&self) -> Option<Counter> {
+        let value = self.login_desk.seating.room;
+        (value > 0).then(|| Counter { name: "connections_limit".to_owned(), value })
+    }
+
+    /// How near the node is to its limit. The first shard tells it for all of them.
+    pub(super) fn seat_counters(&self) -> impl Iterator<Item = Counter> {
+        let seats = &self.login_desk.seating.seats;
+        let is_told = self.identity.shard == ShardId(0) && seats.limit() > 0;
+        let counters = [("node_connections", seats.taken()), ("node_connections_limit", seats.limit())];
+        let counters = counters.into_iter().filter(move |_| is_told);
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::num::NonZeroU32;
+
+    use ringmain_access::login::{Demand, Logins};
+    use ringmain_access::seats::ConnectionLimits;
+    use ringmain_access::vouching::{GATEWAY_NAME, Voucher};
+    use ringmain_shard::event::Ends;
+    use ringmain_wire::native::errors::ErrorCode;
+    use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+    use ringmain_wire::native::messages::{ErrorBody, HelloRequest, ListTopicsRequest};
+    use ringmain_wire::native::vouching::{Hidden, VouchRequest};
+
+    use super::*;
+    use crate::host::testing::{TestNode, request};
+
+    const SECRET: [u8; 32] = [9; 32];
+    const HERE: &str = "127.0.0.1";
+
+    fn node(of_node: u32, of_address: u32) -> TestNode {
+        node_with(Demand::Off, of_node, of_address)
+    }
+
+    fn node_with(demand: Demand, of_node: u32, of_address: u32) -> TestNode {
+        let (of_node, of_address) = (NonZeroU32::new(of_node), NonZeroU32::new(of_address));
+        let seats = Arc::new(Seats::new(ConnectionLimits { of_node, of_address }, 100, 1));
+        TestNode::new(2, |mut host| {
+            host.set_seats(Arc::clone(&seats), 50);
+            host.with_logins(Logins::new(demand, &[7; 32]).with_voucher(Voucher::new(SECRET)))
+        })
+    }
+
+    fn connect(node: &mut TestNode, shard: usize, listener: Listener, address: &str) -> ConnectionId {
+        let remote = format!("{address}:40000").parse().unwrap();
+        node.accept_at(shard, listener, Ends { local: "10.0.0.1:7092".parse().unwrap(), remote }, None)
+    }
+
+    fn ask<T: Body>(
+        node: &mut TestNode,
+        from: ConnectionId,
+        api: Api,
+        body: &T,
+    ) -> Result<(), (u16, String)> {
+        node.send(from, &request(api, body, &[]));
+        let sent = node.take_sent(from);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+        match answer.header.error {
+            0 => Ok(()),
+            error => Err((error, frame::decode::<ErrorBody>(answer.body).unwrap().message)),
+        }
+    }
+
+    fn greet(
+        node: &mut TestNode,
+        shard: usize,
+        address: &str,
+        name: &str,
+    ) -> Result<ConnectionId, (u16, String)> {
+        let connection = connect(node, shard, Listener::Native, address);
+        let hello = HelloRequest {
+            version_min: PROTOCOL_VERSION,
+            version_max: PROTOCOL_VERSION,
+            client_name: name.to_owned(),
+            ..HelloRequest::default()
+        };
+        ask(node, connection, Api::Hello, &hello).map(|()| connection)
+    }
+
+    /// Opened, closed and refused.
+    fn counts(node: &TestNode, shard: usize) -> Vec<u64> {
+        node.shard(shard).connection_counters().map(|counter| counter.value).collect()
+    }
+
+    #[test]
+    fn the_limit_of_a_node_holds_across_shards_and_is_named_to_native_clients() {
+        let mut node = node(2, 0);
+        let first = greet(&mut node, 0, "10.0.0.2", "").unwrap();
+        connect(&mut node, 1, Listener::Kafka, "10.0.0.3");
+        let (code, words) = greet(&mut node, 1, "10.0.0.4", "").unwrap_err();
+        assert_eq!(code, ErrorCode::OverBudget.number());
+        assert!(words.contains("listen.connections_max allows (2)"), "{words}");
+        let kafka = connect(&mut node, 1, Listener::Kafka, "10.0.0.4");
+        assert!(node.is_closed(kafka));
+        assert_eq!(node.shard(1).login_desk.seating.untold, 1, "the log has told of the first alone");
+        assert_eq!(node.shard(0).seat_counters().map(|counter| counter.value).collect::<Vec<_>>(), [2, 2]);
+        node.send(first, &[]);
+        greet(&mut node, 1, "10.0.0.4", "").unwrap();
+        assert_eq!([counts(&node, 0), counts(&node, 1)], [[1, 1, 0], [2, 0, 2]]);
+    }
+
+    #[test]
+    fn on_a_full_node_the_oldest_who_has_not_logged_in_makes_room() {
+        let mut node = node_with(Demand::Required, 2, 1);
+        let oldest = connect(&mut node, 0, Listener::Native, "10.0.0.2");
+        let older = connect(&mut node, 0, Listener::Kafka, "10.0.0.3");
+        let greedy = connect(&mut node, 0, Listener::Kafka, "10.0.0.3");
+        assert!(node.is_closed(greedy) && !node.is_closed(oldest), "the limit of an address ends no other");
+        let new = connect(&mut node, 0, Listener::Kafka, "10.0.0.4");
+        assert_eq!([oldest, older, new].map(|id| node.is_closed(id)), [true, false, false]);
+        let newer = connect(&mut node, 0, Listener::Kafka, "10.0.0.5");
+        assert_eq!([older, new, newer].map(|id| node.is_closed(id)), [true, false, false]);
+        assert_eq!(node.shard(0).login_desk.seating.seats.taken(), 2);
+    }
+
+    #[test]
+    fn every_shard_tells_its_own_limit() {
+        let node = node(2, 0);
+        let told = [0, 1].map(|shard| node.shard(shard).room_counter().map(|counter| counter.value));
+        assert_eq!(told, [Some(50); 2]);
+    }
+
+    #[test]
+    fn an_address_at_its_limit_keeps_no_other_out() {
+        let mut node = node(0, 1);
+        greet(&mut node, 0, "10.0.0.2", "").unwrap();
+        let (_, words) = greet(&mut node, 1, "10.0.0.2", "").unwrap_err();
+        assert!(
+            words.starts_with("10.0.0.2 ") && words.contains("listen.connections_per_address"),
+            "{words}"
+        );
+        greet(&mut node, 1, "10.0.0.3", "").unwrap();
+    }
+
+    #[test]
+    fn the_gateway_takes_no_seat_and_is_served_when_there_is_none() {
+        let mut node = node(1, 1);
+        let vouch = VouchRequest { secret: Hidden(SECRET.to_vec()), caller: None };
+        let early = greet(&mut node, 0, HERE, GATEWAY_NAME).unwrap();
+        ask(&mut node, early, Api::Vouch, &vouch).unwrap();
+        greet(&mut node, 0, HERE, "").unwrap();
+        let late = greet(&mut node, 1, HERE, GATEWAY_NAME).unwrap();
+        ask(&mut node, late, Api::Vouch, &vouch).unwrap();
+        node.pass(KEPT_FOR);
+        ask(&mut node, late, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap();
+        assert!(!node.is_closed(late));
+        assert_eq!(counts(&node, 1), [1, 0, 0]);
+    }
+
+    #[test]
+    fn neither_silence_nor_the_name_of_the_gateway_gets_around_a_limit() {
+        let mut node = node(1, 0);
+        greet(&mut node, 0, HERE, "").unwrap();
+        assert!(greet(&mut node, 0, "10.0.0.2", GATEWAY_NAME).is_err());
+        let named = greet(&mut node, 0, HERE, GATEWAY_NAME).unwrap();
+        let (code, _) =
+            ask(&mut node, named, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap_err();
+        assert_eq!(code, ErrorCode::OverBudget.number());
+        let silent = connect(&mut node, 0, Listener::Native, HERE);
+        assert!(node.is_closed(named) && !node.is_closed(silent));
+        node.pass(KEPT_FOR);
+        assert!(node.is_closed(silent));
+        assert_eq!(counts(&node, 0), [1, 0, 3]);
+    }
+}

@@ -1,0 +1,330 @@
+//! What the shards of this node hold and have done, and how long it took: asked of any of them, gathered from all.
+
+use ringmain_metadata::health::counter_of;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::partition::Partition;
+use ringmain_shard::store::{MemoryOwner, StoreCounters};
+use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
+use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::hot::ShardHeat;
+use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
+use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
+
+use super::ShardHost;
+use super::dispatch::Flow;
+use super::mail::{Mail, MetadataLog, Question, RequestNumber, ShardReport};
+use super::peers::Asking;
+use super::reply::{Form, Reply};
+use super::requester::Requester;
+use super::requests::Waiting;
+use crate::cluster::rollout;
+
+/// A question about several shards, on its way through them.
+#[derive(Debug)]
+pub(crate) struct StatsGather {
+    reply: Reply,
+    question: Question,
+    reports: ShardReports,
+    missing: usize,
+}
+
+/// What shards have reported, by number.
+#[derive(Debug, Default)]
+pub(crate) struct ShardReports {
+    pub(crate) stats: Vec<ShardStats>,
+    pub(crate) stages: Vec<ShardStages>,
+    pub(crate) replicas: Vec<PartitionReplicas>,
+    pub(crate) cluster: ClusterDescription,
+    pub(crate) drivers: DriversResponse,
+    /// Bytes of batches of each partition.
+    pub(crate) sizes: Vec<(PartitionId, u64)>,
+    pub(crate) metadata: MetadataLog,
+    pub(crate) layout: Box<LayoutResponse>,
+    pub(crate) loss: Box<RecoverResponse>,
+    pub(crate) heat: Vec<ShardHeat>,
+}
+
+/// What is counted in one way through all partitions.
+#[derive(Debug, Default)]
+struct PartitionTotals {
+    partitions: u64,
+    damaged: u64,
+    segments: u64,
+    segment_bytes: u64,
+}
+
+impl ShardHost {
+    /// How many shares of fetches have had to wait for memory that others had not given back.
+    pub fn fetches_held_back(&self) -> u64 {
+        self.lending.waits()
+    }
+
+    /// How many produce requests have had to wait for room.
+    pub fn produces_held_back(&self) -> u64 {
+        self.congestion.waits()
+    }
+
+    /// Open connections.
+    pub fn connections(&self) -> usize {
+        self.connections.len()
+    }
+
+    /// Asks shards of this node, one at least.
+    pub(crate) fn stats(
+        &mut self,
+        from: &Requester,
+        form: Form,
+        question: Question,
+        wanted: &[ShardId],
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let others: Vec<ShardId> =
+            wanted.iter().copied().filter(|&shard| shard != self.identity.shard).collect();
+        for &shard in &others {
+            if !self.peers.has_room(shard, Asking::Request) {
+                self.peers.stall(shard, Asking::Request, from.connection);
+                return Flow::Wait;
+            }
+        }
+        if !self.connections.contains_key(&from.connection) {
+            return Flow::Next;
+        }
+        let number = self.requests.next_number();
+        let elsewhere = match question {
+            Question::Replicas(topic) => self.ask_replicas(number, topic),
+            Question::Quorum => self.ask_replicas(number, TopicId::METADATA),
+            Question::Heat { this_node_only: false } => self.ask_heat(number),
+            _ => 0,
+        };
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        self.requests.insert(Waiting::Stats(StatsGather {
+            reply: Reply { key: connection.reserve_answer(), form },
+            question,
+            reports: ShardReports::default(),
+            missing: wanted.len() + elsewhere,
+        }));
+        for &shard in &others {
+            self.peers.handle_asked(shard, Asking::Request);
+            effects.push(Effect::Mail { to: shard, mail: Mail::AskStats { request: number, question } });
+        }
+        if others.len() < wanted.len() {
+            let here = self.report(question);
+            self.handle_report(number, here);
+        }
+        Flow::Next
+    }
+
+    /// A shard has reported; answers when it was the last.
+    pub(crate) fn handle_report(&mut self, number: RequestNumber, report: ShardReport) {
+        let Some(Waiting::Stats(gather)) = self.requests.get_mut(number) else {
+            unreachable!("a shard reported twice");
+        };
+        match report {
+            ShardReport::Stats(stats) => gather.reports.stats.push(stats),
+            ShardReport::Stages(stages) => gather.reports.stages.push(stages),
+            ShardReport::Replicas(replicas) => gather.reports.replicas.extend(replicas),
+            ShardReport::Cluster(cluster) => gather.reports.cluster = cluster,
+            ShardReport::Drivers(drivers) => gather.reports.drivers = drivers,
+            ShardReport::Sizes(sizes) => gather.reports.sizes.extend(sizes),
+            ShardReport::Heat(heat) => gather.reports.heat.extend(heat),
+            ShardReport::Quorum(log) => gather.reports.metadata = log,
+            ShardReport::Layout(layout) => gather.reports.layout = layout,
+            ShardReport::Loss(mut loss, is_first) => {
+                if is_first {
+                    core::mem::swap(&mut gather.reports.loss, &mut loss);
+                }
+                gather.reports.loss.partitions.append(&mut loss.partitions);
+            }
+        }
+        gather.missing -= 1;
+        if gather.missing > 0 {
+            return;
+        }
+        if let Some(Waiting::Stats(gather)) = self.requests.remove(number) {
+            let StatsGather { reply, question, mut reports, .. } = gather;
+            reports.stats.sort_by_key(|stats| stats.shard);
+            reports.stages.sort_by_key(|stages| stages.shard);
+            self.answer_reports(reply, question, reports);
+        }
+    }
+
+    /// What this shard says about itself.
+    pub(crate) fn report(&self, question: Question) -> ShardReport {
+        match question {
+            Question::Stats => ShardReport::Stats(self.stats_here()),
+            Question::Heat { .. } => ShardReport::Heat(Some(self.heat_here())),
+            Question::Sizes => ShardReport::Sizes(self.sizes()),
+            Question::Stages => {
+                ShardReport::Stages(self.stages.tell(self.identity.shard, self.store.stages()))
+            }
+            Question::Replicas(topic) => ShardReport::Replicas(self.replicas_here(topic)),
+            Question::Cluster => ShardReport::Cluster(self.describe_cluster()),
+            Question::Drivers => ShardReport::Drivers(self.describe_drivers()),
+            Question::Quorum => ShardReport::Quorum(self.metadata_log()),
+            Question::Layout { with_topics } => {
+                ShardReport::Layout(Box::new(self.describe_layout(with_topics)))
+            }
+            Question::Loss => {
+                ShardReport::Loss(Box::new(self.describe_loss()), self.identity.shard == ShardId(0))
+            }
+        }
+    }
+
+    fn sizes(&self) -> Vec<(PartitionId, u64)> {
+        let size = |partition: &Partition| {
+            let unsettled = partition.tail().from(partition.settled_end());
+            let unsettled: usize = unsettled.map(|batch| batch.bytes.len()).sum();
+            (partition.id(), partition.segments().bytes() + unsettled as u64)
+        };
+        self.store.partitions().map(size).collect()
+    }
+
+    fn stats_here(&self) -> ShardStats {
+        let owners = [
+            self.connection_memory(),
+            self.frame_room.memory(),
+            self.lending.memory(),
+            self.groups.memory(),
+            self.transactions.memory(),
+            self.congestion.memory(),
+            self.throttling.memory(),
+        ];
+        let distant = self.cluster.as_ref().map(|cluster| cluster.distant.memory());
+        let owners = self.store.memory().into_iter().chain(owners).chain(distant);
+        let memory = owners.chain(self.encryption_memory()).map(|owner| MemoryUse {
+            owner: owner.name.to_owned(),
+            bytes: owner.bytes as u64,
+            bytes_max: owner.bytes_max.map(|bytes| bytes as u64),
+        });
+        ShardStats { shard: self.identity.shard, memory: memory.collect(), counters: self.counters() }
+    }
+
+    /// What connections hold that is counted nowhere else: small frames, and answers that carry no records.
+    fn connection_memory(&self) -> MemoryOwner {
+        let held = self.connections.iter().map(|(&id, connection)| {
+            let is_in_room = self.frame_room.is_held_by(id);
+            connection.made_bytes() + if is_in_room { 0 } else { connection.received_bytes() }
+        });
+        let bytes = held.sum::<usize>() + self.long_answers.bytes();
+        MemoryOwner { name: "connections", bytes, bytes_max: None }
+    }
+
+    fn partition_totals(&self) -> PartitionTotals {
+        let mut totals = PartitionTotals::default();
+        for partition in self.store.partitions() {
+            totals.partitions += 1;
+            totals.damaged += u64::from(partition.is_damaged());
+            totals.segments += partition.segments().extents().len() as u64;
+            totals.segment_bytes += partition.segments().bytes();
+        }
+        totals
+    }
+
+    /// This shard's counters, as `cluster info` and `cluster health` get them.
+    pub fn counters(&self) -> Vec<Counter> {
+        let PartitionTotals { partitions, damaged, segments, segment_bytes } = self.partition_totals();
+        let StoreCounters {
+            batches,
+            batch_bytes,
+            duplicates,
+            groups,
+            group_bytes,
+            log_syncs,
+            settled_bytes,
+            shared_bytes,
+            carried,
+            log_files_recycled,
+            shared_files_reused,
+            log_files_allocated,
+            segment_reads,
+            segments_inspected,
+            segments_damaged,
+            scrub_passes,
+            inspections_failed,
+            inspections_unavailable,
+            compactions,
+            compactions_failed,
+            compacted_away_bytes,
+            index_files_written,
+            index_files_read,
+        } = self.store.counters();
+        let counters = [
+            ("connections", self.connections.len() as u64),
+            ("connections_cut_off_total", self.slow_clients.cut_off()),
+            ("logins_failed_total", self.login_desk.failed()),
+            ("requests_refused_total", self.audit.refused()),
+            ("throttled_total", self.throttling.throttled()),
+            ("throttled_ms", self.throttling.waited_ms()),
+            ("groups", self.groups.count() as u64),
+            ("storage_faults_total", self.faults.met()),
+            ("fetches_held_back_total", self.lending.waits()),
+            ("produces_held_back_total", self.congestion.waits()),
+            ("turn_longest_ms", self.turns.longest_ms()),
+            ("turns_long_total", self.turns.long()),
+            ("partitions", partitions),
+            ("partitions_damaged", damaged),
+            ("without_io_uring", u64::from(self.drivers.is_without_uring())),
+            ("disk_full", u64::from(self.store.lacks_disk_room())),
+            (
+                "partitions_held_by_clock",
+                self.store.held_back().map_or(0, |held_back| held_back.partitions as u64),
+            ),
+            ("segments_unserved", self.store.segments_unserved() as u64),
+            ("segments_corrupt", self.store.segments_corrupt() as u64),
+            ("inspections_held_up", u64::from(self.store.is_upkeep_held_up())),
+            ("partitions_without_leader", self.leaderless()),
+            ("partitions_under_replicated", self.under_replicated()),
+            ("copies_left_sync_total", self.copies_left_sync()),
+            ("partitions_catching_up", self.catching_up()),
+            ("partitions_moving", self.moving_here()),
+            ("moved_bytes_total", self.moved_bytes()),
+            ("metadata_level", self.metadata_level().get().into()),
+            ("outside_cluster", u64::from(self.is_outside_cluster())),
+            ("nodes_unreachable", self.unreachable_nodes()),
+            ("without_quorum", u64::from(self.is_without_quorum())),
+            ("clock_difference_ms", self.clock_difference_ms()),
+            ("log_bytes", self.store.log_bytes()),
+            ("log_bytes_max", self.store.log_bytes_max()),
+            ("segments", segments),
+            ("segment_bytes", segment_bytes),
+            ("batches_appended_total", batches),
+            ("batch_bytes_appended_total", batch_bytes),
+            ("batches_duplicate_total", duplicates),
+            ("log_groups_total", groups),
+            ("log_group_bytes_total", group_bytes),
+            ("log_syncs_total", log_syncs),
+            ("settled_bytes_total", settled_bytes),
+            ("shared_bytes_total", shared_bytes),
+            ("shared_files_reused_total", shared_files_reused),
+            ("log_files_allocated_total", log_files_allocated),
+            ("batches_carried_total", carried),
+            ("log_files_recycled_total", log_files_recycled),
+            ("segment_reads_total", segment_reads),
+            ("segments_inspected_total", segments_inspected),
+            ("segments_damaged_total", segments_damaged),
+            ("scrub_passes_total", scrub_passes),
+            ("inspections_failed_total", inspections_failed),
+            ("inspections_unavailable_total", inspections_unavailable),
+            ("compactions_total", compactions),
+            ("compactions_failed_total", compactions_failed),
+            ("compacted_away_bytes_total", compacted_away_bytes),
+            ("index_files_written_total", index_files_written),
+            ("index_files_read_total", index_files_read),
+        ];
+        let counters = counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value });
+        // Behind those that all shards have.
+        counters
+            .chain(self.heat_counters())
+            .chain(self.connection_counters())
+            .chain(self.room_counter())
+            .chain(self.trace_counters())
+            .chain(self.encryption_counters())
+            .chain(self.login_counters())
+            .chain(self.kafka.disk.counters(self.identity.shard))
+            .chain(self.seat_counters())
+            .chain(self.nodes_behind().into_iter().map(counter_of))
+            .chain(self.level_held_back())
+            .chain(rollout::counters(self))
+            .collect()
+    }
+}

@@ -1,0 +1,222 @@
+//! Holds clients to their quotas: what they take is counted, and the connection of who has taken too much is not read for a while.
+//!
+//! Nobody waits before being served once, and everybody waits for all that those owe who share the quota. So together they get what it
+//! gives, however many connections and shards they have.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use ringmain_access::quotas::meters::{Account, Meters, Used};
+use ringmain_access::quotas::{Key, Quotas};
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_shard::store::MemoryOwner;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::ShardId;
+
+use super::ShardHost;
+use super::mail::Mail;
+use super::post::{Letter, Post};
+use super::requester::Requester;
+
+/// Longest that a new connection waits for the quota of its address; otherwise it is closed, as with Kafka.
+const ADMITTED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Whom one shard holds back. Its meters have the view of the node.
+#[derive(Debug)]
+pub(crate) struct Throttling {
+    meters: Meters,
+    post: Post<Used>,
+    /// Connections that are not read, by when they are again.
+    muted: BTreeSet<(Mono, ConnectionId)>,
+    /// That of the quotas for which they wait.
+    edition: u64,
+    throttled: u64,
+    waited: Duration,
+}
+
+impl Throttling {
+    /// Of one of so many shards.
+    pub(crate) fn new(shards: u16) -> Self {
+        let (meters, post, muted) = (Meters::default(), Post::new(shards), BTreeSet::new());
+        Self { meters, post, muted, edition: 0, throttled: 0, waited: Duration::ZERO }
+    }
+
+    pub(crate) fn meters(&self) -> &Meters {
+        &self.meters
+    }
+
+    /// Requests and new connections that were above a quota, since the start.
+    pub(crate) fn throttled(&self) -> u64 {
+        self.throttled
+    }
+
+    /// How long all of them were to wait.
+    pub(crate) fn waited_ms(&self) -> u64 {
+        u64::try_from(self.waited.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn memory(&self) -> MemoryOwner {
+        MemoryOwner { name: "quotas", bytes: self.meters.bytes(), bytes_max: Some(Meters::BYTES_MAX) }
+    }
+
+    /// Something was refused for a quota.
+    pub(crate) fn note_refused(&mut self) {
+        self.throttled += 1;
+    }
+
+    /// A connection has closed that was to wait until then.
+    pub(crate) fn forget(&mut self, id: ConnectionId, muted_until: Option<Mono>) {
+        if let Some(until) = muted_until {
+            self.muted.remove(&(until, id));
+        }
+    }
+
+    /// Another shard tells what it has served.
+    pub(crate) fn handle_post(&mut self, now: Mono, from: ShardId, letter: Letter<Used>) {
+        self.post.open(from, letter).into_iter().for_each(|used| self.meters.handle_used(now, used));
+    }
+
+    /// When somebody is read again, or other shards are to be told something and have room for it.
+    pub(crate) fn deadline(&self, quotas: &Quotas) -> Option<Mono> {
+        let told = self.meters.deadline().filter(|_| self.post.is_empty());
+        let read = self
+            .muted
+            .first()
+            .map(|&(until, _)| if self.edition == quotas.edition() { until } else { Mono(0) });
+        read.into_iter().chain(told).min()
+    }
+}
+
+impl ShardHost {
+    /// Whether anybody has a quota: without, nothing is counted.
+    pub(crate) fn has_quotas(&self) -> bool {
+        !self.catalog.quotas().is_empty()
+    }
+
+    /// The client of a connection calls itself so.
+    pub(crate) fn name_client(&mut self, id: ConnectionId, name: &str) {
+        self.connections.entry(id).and_modify(|connection| connection.standing.name_client(name));
+    }
+
+    /// The quota that holds for a connection, if one does. The node has none for what it does by itself.
+    pub(crate) fn account(&mut self, id: ConnectionId, key: Key) -> Option<Account> {
+        if !self.has_quotas() {
+            return None;
+        }
+        let connection =
+            self.connections.get_mut(&id).filter(|connection| !connection.client().is_node_itself)?;
+        let user = connection.client().user.clone();
+        connection.standing.account(self.catalog.quotas(), self.identity.seed, user.as_ref(), key)
+    }
+
+    /// Counts what a connection has taken, and gives how long those have to wait who share its quota.
+    pub(crate) fn charge(&mut self, now: Mono, id: ConnectionId, key: Key, amount: usize) -> Duration {
+        let account = self.account(id, key);
+        account.map_or(Duration::ZERO, |account| self.throttling.meters.charge(now, account, amount))
+    }
+
+    /// A produce request of so many bytes is taken.
+    pub(crate) fn charge_produced(&mut self, now: Mono, id: ConnectionId, bytes: usize) {
+        if self.has_quotas() {
+            let wait = self.charge(now, id, Key::Produce, bytes);
+            self.mute(now, id, wait);
+        }
+    }
+
+    /// How many bytes of records a fetch may be given: what its quota gives in a second. None if it has to wait; then it is muted.
+    pub(crate) fn admit_fetch(&mut self, now: Mono, id: ConnectionId) -> Option<usize> {
+        let Some(account) = self.account(id, Key::Consume) else { return Some(usize::MAX) };
+        let standing = &mut self.connections.get_mut(&id)?.standing;
+        let wait = self.throttling.meters.wait(now, account);
+        standing.is_due_records = !standing.is_due_records && !wait.is_zero();
+        if standing.is_due_records {
+            self.mute(now, id, wait);
+            return None;
+        }
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "whole, positive, and it saturates"
+        )]
+        Some(account.rate() as usize)
+    }
+
+    /// Counts a new connection for its address. Gives how long it has to wait; none if it is one too many, and to be closed.
+    pub(crate) fn admit_connection(&mut self, now: Mono, from: &Requester) -> Option<Duration> {
+        let Some(address) = from.address().filter(|_| self.has_quotas()) else { return Some(Duration::ZERO) };
+        // The gateway comes that way, for everybody.
+        if from.listener == Listener::Native && from.is_of_this_host() {
+            return Some(Duration::ZERO);
+        }
+        let Some(quota) = self.catalog.quotas().of_address(address) else { return Some(Duration::ZERO) };
+        let account =
+            Account::new(self.identity.seed, Key::Connections, quota, ["", "", &address.to_string()]);
+        if self.throttling.meters.owed(now, account) + account.cost(1) > account.burst() + ADMITTED_WITHIN {
+            self.throttling.note_refused();
+            return None;
+        }
+        Some(self.throttling.meters.charge(now, account, 1))
+    }
+
+    /// A connection is not read for so long, which may be no time at all.
+    pub(crate) fn mute(&mut self, now: Mono, id: ConnectionId, wait: Duration) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        connection.standing.wait = wait;
+        if !wait.is_zero() {
+            self.throttling.throttled += 1;
+            self.throttling.waited += wait;
+            self.mute_until(id, now + wait);
+        }
+    }
+
+    /// A connection is not read until then at least.
+    pub(crate) fn mute_until(&mut self, id: ConnectionId, until: Mono) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let (throttling, muted_until) = (&mut self.throttling, &mut connection.standing.muted_until);
+        let until = muted_until.map_or(until, |before| before.max(until));
+        throttling.forget(id, muted_until.replace(until));
+        if throttling.muted.is_empty() {
+            throttling.edition = self.catalog.quotas().edition();
+        }
+        throttling.muted.insert((until, id));
+    }
+
+    /// What a Kafka client is told of its wait for a quota, never 0 where there is one; or of what is left of that for a hot partition.
+    pub(crate) fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
+        let may_wait = self.has_quotas() || self.hot.is_pushing_back();
+        let Some(connection) = may_wait.then(|| self.connections.get(&id)).flatten() else { return 0 };
+        let for_quota = if self.has_quotas() { connection.standing.wait } else { Duration::ZERO };
+        let muted_until = connection.standing.muted_until.filter(|_| self.hot.is_pushing_back());
+        let left = muted_until.map_or(Duration::ZERO, |until| until.since(self.stages.event_began()));
+        i32::try_from(for_quota.as_nanos().div_ceil(1_000_000).max(left.as_millis())).unwrap_or(i32::MAX)
+    }
+
+    /// Connections are read again whose time is over; all of them when quotas have changed, which theirs may have.
+    pub(crate) fn unmute(&mut self, now: Mono) {
+        while let Some(&(until, id)) = self.throttling.muted.first()
+            && (until <= now || self.throttling.edition != self.catalog.quotas().edition())
+        {
+            self.throttling.muted.pop_first();
+            self.connections.entry(id).and_modify(|connection| connection.standing.muted_until = None);
+            self.resumed.push(id);
+        }
+    }
+
+    /// Tells other shards what was served here. While one of them takes no letters, that is added up.
+    pub(crate) fn poll_quota_post(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Throttling { meters, post, .. } = &mut self.throttling;
+        if meters.deadline().is_some() && post.is_empty() {
+            let shards = if self.life.is_serving() { self.identity.shards } else { 0 };
+            for used in meters.poll_untold(now) {
+                let others = (0..shards).map(ShardId).filter(|&to| to != self.identity.shard);
+                others.for_each(|to| post.push(to, used));
+            }
+        }
+        if self.life.is_serving() {
+            for (to, letter) in post.poll_letters() {
+                effects.push(Effect::Mail { to, mail: Mail::Quotas { letter } });
+            }
+        }
+    }
+}

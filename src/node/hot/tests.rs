@@ -1,0 +1,532 @@
+//! A shard under loads, as its looks see them; and whole nodes, as clients do.
+
+use core::time::Duration;
+
+use ringmain_access::login::{Demand, Logins};
+use ringmain_access::permissions::{ANONYMOUS, Acl, AlterAcls, Operation, Resource, USER};
+use ringmain_metadata::catalog::Change;
+use ringmain_shard::effect::Effect;
+use ringmain_shard::event::{ConnectionId, Event, Received};
+use ringmain_shard::host::Host;
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchBuilder, Codec};
+use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ShardId, TopicId};
+use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
+use ringmain_wire::native::hot::{BusyPartition, HotRequest, HotResponse};
+use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceResponse};
+
+use super::keys::Sample;
+use super::loads::Batch;
+use super::pacing::{Pace, Pacing};
+use super::peers::{self, Peers};
+use super::watch::{Backlog, LOOKED_EVERY, Limit, Watch};
+use super::work_of;
+use crate::host::testing::{TestNode, request};
+use crate::peer::Peer;
+
+const ORDERS: TopicId = TopicId([1; 16]);
+const OTHERS: TopicId = TopicId([2; 16]);
+const BATCH_BYTES: usize = 60 << 10;
+/// Batches between two looks that take all the time of a shard.
+const CAPACITY: u32 = 400;
+
+fn partition(index: u32) -> PartitionId {
+    PartitionId::new(ORDERS, PartitionIndex(index))
+}
+
+/// A shard whose producers keep to its pace, having come to `senders` shards.
+struct Shard {
+    watch: Watch,
+    now: Mono,
+    senders: f64,
+    /// Of its time, as so many batches take, goes to readers and copies.
+    other_work: u32,
+    /// What the batches of the first partition find, and those of all others.
+    ahead: [Backlog; 2],
+    /// How large they are.
+    bytes: [usize; 2],
+    /// Whether those of the first two are sent on.
+    is_sent_on: [bool; 2],
+}
+
+impl Shard {
+    fn new() -> Self {
+        let mut watch = Watch::new(4);
+        watch.hot_share = Some(5);
+        Self {
+            watch,
+            now: Mono(0),
+            senders: 1.0,
+            other_work: 0,
+            ahead: Default::default(),
+            bytes: [BATCH_BYTES; 2],
+            is_sent_on: [false; 2],
+        }
+    }
+
+    /// So many looks, between which partitions 0, 1, … are offered so many batches. Gives how many the first one got done last.
+    fn run(&mut self, looks: u32, offered: &[u32]) -> u32 {
+        let mut first = 0;
+        for _ in 0..looks {
+            let pace = self.watch.pace();
+            let allowed = |(index, &batches): (u32, &u32)| match pace {
+                Some(pace) if pace.partitions.contains(&Some(partition(index))) => {
+                    let work = self.senders * pace.work_per_second * LOOKED_EVERY.as_secs_f64();
+                    batches.min(u32::try_from(super::whole(work) / work_of(BATCH_BYTES)).unwrap())
+                }
+                _ => batches,
+            };
+            let allowed: Vec<u32> = (0..).zip(offered).map(allowed).collect();
+            let room = CAPACITY - self.other_work;
+            self.watch.handle_work(LOOKED_EVERY / CAPACITY * self.other_work);
+            let all = allowed.iter().sum::<u32>().max(room);
+            let done: Vec<u32> = allowed.iter().map(|batches| (batches * room).div_ceil(all)).collect();
+            for (index, &batches) in (0..).zip(&done) {
+                for _ in 0..batches {
+                    self.watch.handle_batch(
+                        self.now,
+                        partition(index),
+                        Batch {
+                            records: 1,
+                            bytes: self.bytes[usize::from(index > 0)],
+                            is_sent_on: self.is_sent_on.get(index as usize) == Some(&true),
+                        },
+                        &Sample::default(),
+                        self.ahead[usize::from(index > 0)],
+                    );
+                    self.watch.handle_work(LOOKED_EVERY / CAPACITY);
+                }
+            }
+            self.now = self.now + LOOKED_EVERY;
+            self.watch.look(self.now);
+            first = done[0];
+        }
+        first
+    }
+
+    fn hot(&self) -> Vec<u32> {
+        self.watch.hot().map(|load| load.partition.index.get()).collect()
+    }
+}
+
+#[test]
+fn a_partition_is_hot_after_a_second_and_keeps_the_whole_shard_while_it_is_alone() {
+    let mut shard = Shard::new();
+    shard.run(3, &[1_000]);
+    assert!(shard.hot().is_empty());
+    assert_eq!((shard.run(40, &[1_000]), shard.hot()), (CAPACITY, vec![0]));
+    shard.run(8, &[10]);
+    assert!(shard.hot().is_empty());
+}
+
+#[test]
+fn beside_others_it_gets_a_quarter_of_the_shard_however_many_shards_its_producers_came_to() {
+    for senders in [1.0, 2.0, 4.0] {
+        let mut shard = Shard { senders, ..Shard::new() };
+        shard.run(60, &[1_000, 2]);
+        for _ in 0..100 {
+            let done = shard.run(1, &[1_000, 2]);
+            assert!((CAPACITY / 6..CAPACITY / 3).contains(&done), "{senders}: {done}");
+        }
+        assert_eq!(shard.hot(), [0]);
+    }
+}
+
+#[test]
+fn pushing_back_ends_with_the_rush_with_the_others_and_where_they_fill_the_shard_themselves() {
+    for later in [&[20, 2][..], &[1_000, 0], &[1_000, 150, 150, 150]] {
+        let mut shard = Shard::new();
+        shard.run(20, &[1_000, 2]);
+        assert!(shard.watch.pace().is_some());
+        shard.run(45, later);
+        assert_eq!(shard.watch.pace(), None, "{later:?}");
+    }
+}
+
+#[test]
+fn a_spike_takes_nothing_from_what_a_partition_usually_gets_even_on_a_shard_that_is_never_at_ease() {
+    for other_work in [0, 160, 220] {
+        let mut shard = Shard { other_work, ..Shard::new() };
+        let usual = (CAPACITY - other_work) * 11 / 20;
+        shard.run(80, &[usual, 2]);
+        assert_eq!(shard.watch.pace(), None);
+        let in_rush = shard.run(40, &[1_000, 2]);
+        assert!(
+            shard.watch.pace().is_some() && in_rush > usual * 6 / 5,
+            "{other_work}: {in_rush} of {usual}"
+        );
+        assert_eq!((shard.run(20, &[usual, 2]), shard.hot()), (usual, vec![]), "{other_work}");
+    }
+}
+
+#[test]
+fn nobody_is_pushed_back_where_the_load_is_even_or_the_shard_keeps_up_or_it_is_switched_off() {
+    for offered in [&[200, 200, 200, 2][..], &[370, 2], &[20; 40]] {
+        let mut shard = Shard::new();
+        shard.run(40, offered);
+        assert_eq!((shard.hot(), shard.watch.pace()), (vec![], None), "{offered:?}");
+    }
+    let mut shard = Shard::new();
+    shard.watch.hot_share = Some(100);
+    assert_eq!((shard.run(40, &[1_000, 1]), shard.hot()), (CAPACITY, vec![0]));
+}
+
+#[test]
+fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
+    let mut shard = Shard::new();
+    for _ in 0..40 {
+        shard.watch.handle_work(LOOKED_EVERY);
+        shard.run(1, &[20, 1]);
+    }
+    assert!(shard.hot().is_empty());
+}
+
+#[test]
+fn beside_a_queue_that_stays_it_gets_what_was_set() {
+    for (percent, batches) in [(5, 14), (50, 140)] {
+        let mut shard = Shard { ahead: [Backlog { unwritten: 1 << 20, uncommitted: 0 }; 2], ..Shard::new() };
+        shard.watch.hot_share = Some(percent);
+        let done = shard.run(40, &[280, 2]);
+        assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
+    }
+}
+
+#[test]
+fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more() {
+    for percent in [5, 60] {
+        // Theirs is less than a hundredth of the work.
+        let mut shard = Shard { bytes: [BATCH_BYTES, 100], ..Shard::new() };
+        (shard.watch.hot_share, shard.ahead[1].unwritten) = (Some(percent), 512 << 10);
+        let (done, batches) = (shard.run(60, &[1_000, 1]), CAPACITY / 100 * u32::from(percent));
+        assert!((batches - 1..=batches).contains(&done), "{percent}: {done}");
+    }
+}
+
+#[test]
+fn a_stall_of_the_disk_leaves_no_steady_load_pushed_back_whose_neighbours_always_had_to_wait() {
+    // A load that has lasted for 6 s only is not usual yet.
+    for (looks, waited) in [(400, 512 << 10), (24, 512 << 10), (400, 0)] {
+        let mut shard = Shard::new();
+        shard.ahead[1].unwritten = waited;
+        shard.run(looks, &[80, 2]);
+        let usual = core::mem::replace(&mut shard.ahead, [Backlog { unwritten: 8 << 20, uncommitted: 0 }; 2]);
+        shard.run(5, &[80, 2]);
+        assert!(shard.watch.pace().is_some());
+        shard.ahead = usual;
+        assert_eq!((shard.run(40, &[80, 2]), shard.watch.pace()), (80, None), "{looks} {waited}");
+    }
+}
+
+#[test]
+fn two_are_found_among_many_and_standing_queues_name_disk_and_copies() {
+    let mut shard = Shard::new();
+    let offered = [&[5_000, 5_000][..], &[1; 60]].concat();
+    shard.run(4, &offered);
+    assert_eq!(shard.hot(), [0, 1]);
+    for (unwritten, uncommitted, limit) in [(8 << 20, 8 << 20, Limit::Disk), (0, 8 << 20, Limit::Copies)] {
+        let mut shard = Shard { ahead: [Backlog { unwritten, uncommitted }; 2], ..Shard::new() };
+        shard.run(4, &[100]);
+        assert_eq!(shard.watch.hot().map(|load| load.heat.unwrap().1).collect::<Vec<_>>(), [limit]);
+    }
+}
+
+#[test]
+fn connections_take_turns_at_the_pace_and_none_waits_long() {
+    let (mut pacing, now) = (Pacing::default(), Mono(0));
+    pacing.set(now, ShardId(1), &[pace_of(100.0, None)]);
+    let mut wait = |now, index, bytes| pacing.charge(now, partition(index), bytes, &mut 0).as_millis();
+    assert_eq!([0, 0, 1, 0].map(|index| wait(now, index, BATCH_BYTES)), [10, 20, 0, 30]);
+    assert_eq!(wait(now, 0, 100), 0, "a small request is part of a turn");
+    assert_eq!(wait(now, 0, 1 << 30), 2_000);
+    assert_eq!(wait(now, 0, 100), 2_000, "so much is owed that no turn is longer than a request");
+    assert_eq!(wait(now + Duration::from_secs(5), 0, BATCH_BYTES), 0, "nobody has told that pace again");
+}
+
+fn peer(node: u32, shard: u16) -> Peer {
+    Peer { node: NodeId(node), shard: ShardId(shard) }
+}
+
+fn pace_of(batches_per_second: f64, set_by: Option<Peer>) -> Pace {
+    let work_per_second = batches_per_second * work_of(BATCH_BYTES) as f64;
+    Pace { partitions: [Some(partition(0)), None], work_per_second, set_by }
+}
+
+#[test]
+fn of_two_paces_for_a_partition_the_slower_holds_until_it_is_taken_back() {
+    let (mut pacing, now) = (Pacing::default(), Mono(0));
+    let (own, leaders) = (pace_of(100.0, None), pace_of(10.0, Some(peer(2, 0))));
+    let mut wait = |paces: &[Pace]| {
+        pacing.set(now, ShardId(1), paces);
+        pacing.charge(now, partition(0), BATCH_BYTES, &mut 0).as_millis()
+    };
+    assert_eq!([wait(&[own, leaders]), wait(&[own, leaders]), wait(&[own]), wait(&[])], [100, 200, 30, 0]);
+}
+
+#[test]
+fn a_leaders_pace_ends_when_it_says_so_or_says_nothing_for_long() {
+    let (mut peers, leader) = (Peers::default(), peer(2, 0));
+    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(5.0, None))));
+    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(10.0, None))));
+    assert_eq!(peers.paces().collect::<Vec<_>>(), [pace_of(10.0, Some(leader))]);
+    peers.handle_told(Mono(0), leader, &peers::told(None));
+    assert_eq!(peers.paces().count(), 0);
+    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(10.0, None))));
+    let left = [4, 5].map(|seconds| {
+        peers.forget_old(Mono(0) + Duration::from_secs(seconds));
+        peers.paces().count()
+    });
+    assert_eq!(left, [1, 0]);
+}
+
+#[test]
+fn who_sends_here_is_told_at_once_at_each_look_and_once_when_it_is_over() {
+    let mut peers = Peers::default();
+    let senders = [peer(3, 0), peer(2, 1), peer(3, 0), peer(3, 2)];
+    assert_eq!(senders.map(|sender| peers.handle_sender(Mono(0), sender)), [true, true, false, true]);
+    assert_eq!(peers.sending_nodes().collect::<Vec<_>>(), [NodeId(2), NodeId(3)]);
+    assert_eq!([false, true, true].map(|is_over| peers.poll_senders(is_over).len()), [3, 3, 0]);
+}
+
+#[test]
+fn the_pace_is_shared_among_the_shards_of_other_nodes_too() {
+    let mut shard = Shard { senders: 12.0, ..Shard::new() };
+    shard.watch.senders_max = 12;
+    shard.ahead = [Backlog { unwritten: 4 << 20, uncommitted: 0 }; 2];
+    let got = shard.run(60, &[4 * CAPACITY, 5]);
+    assert!((CAPACITY / 25..CAPACITY / 15).contains(&got), "{got}");
+}
+
+fn limits(shard: &Shard) -> Vec<(u32, Limit)> {
+    shard.watch.hot().filter_map(|load| Some((load.partition.index.get(), load.heat?.1))).collect()
+}
+
+#[test]
+fn what_is_sent_on_is_hot_when_it_takes_the_processor_and_is_judged_anew_with_another_leader() {
+    let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
+    // That a trickle waits for the disk does not hide it.
+    shard.ahead[1].unwritten = 4 << 20;
+    shard.run(6, &[4 * CAPACITY, 5]);
+    assert_eq!(limits(&shard), [(0, Limit::Forwarding)]);
+    assert!(shard.watch.pace().is_some());
+    shard.is_sent_on[0] = false;
+    shard.run(6, &[4 * CAPACITY, 5]);
+    assert_eq!(limits(&shard), [(0, Limit::Processor)]);
+}
+
+#[test]
+fn a_long_way_to_the_leader_makes_nothing_hot() {
+    let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
+    shard.ahead[0].uncommitted = 16 << 20;
+    shard.run(20, &[CAPACITY / 4, CAPACITY / 5]);
+    assert_eq!(limits(&shard), []);
+}
+
+#[test]
+fn what_is_sent_on_is_no_reason_no_excuse_and_no_neighbour_for_a_disk_that_is_behind() {
+    let mut shard = Shard { is_sent_on: [false, true], ..Shard::new() };
+    shard.ahead[0].unwritten = 4 << 20;
+    shard.run(20, &[CAPACITY / 4, CAPACITY / 3]);
+    assert_eq!((limits(&shard), shard.watch.pace()), (vec![(0, Limit::Disk)], None));
+    // For a neighbour that is led here it is pushed back, and stays so.
+    let offered = [CAPACITY / 4, CAPACITY / 3, 2];
+    shard.run(4, &offered);
+    assert!((0..20).all(|_| shard.run(1, &offered) <= CAPACITY / 30));
+}
+
+/// [`default_node`] with `--hot-share 5`.
+fn node() -> TestNode {
+    let mut node = default_node();
+    (0..2).for_each(|shard| node.shard_mut(shard).set_hot_share(5));
+    node
+}
+
+/// A node of two shards with permissions, on which everybody may write.
+fn default_node() -> TestNode {
+    let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
+        let (name, configs) = (name.to_owned(), Vec::new());
+        node.apply(&Change::CreateTopic { id, name, partitions: 2, replication_factor: 1, configs });
+    }
+    node.apply(&Change::AlterAcls(AlterAcls { trial: Some(false), ..AlterAcls::default() }));
+    permit(&mut node, Operation::Write, "orders", true);
+    permit(&mut node, Operation::Write, "others", true);
+    node
+}
+
+fn permit(node: &mut TestNode, operation: Operation, topic: &str, is_allowed: bool) {
+    let (principal, host) = (format!("{USER}{ANONYMOUS}"), "*".to_owned());
+    let (kind, name) = (Resource::topic(topic).kind, topic.to_owned());
+    let acl = Acl { principal, kind, name, is_prefix: false, operation, is_allowed, host };
+    node.apply(&Change::AlterAcls(AlterAcls { add: vec![acl], ..AlterAcls::default() }));
+}
+
+fn greet(node: &mut TestNode, shard: usize) -> ConnectionId {
+    let connection = node.greet(shard);
+    node.take_sent(connection);
+    connection
+}
+
+/// A request for the partition of `topic` that the first shard owns.
+fn produce(node: &TestNode, topic: TopicId, value_bytes: usize) -> Vec<u8> {
+    let is_on_first =
+        |index: &PartitionIndex| node.shard(0).owner(PartitionId::new(topic, *index)) == ShardId(0);
+    let partition = (0..2).map(PartitionIndex).find(is_on_first).unwrap();
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.append(node.now.wall, Some(b"sale-item-123"), Some(&vec![7; value_bytes]), &[]);
+    let batch = builder.finish().unwrap();
+    let parts = vec![ProducePart { topic, partition, length: u32::try_from(batch.len()).unwrap() }];
+    request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &batch)
+}
+
+/// How many answers have come, all of which are acknowledgements.
+fn acknowledged(node: &mut TestNode, connection: ConnectionId) -> usize {
+    let (sent, mut taken, mut count) = (node.take_sent(connection), 0, 0);
+    while let Some((answer, length)) = frame::split(&sent[taken..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
+        assert_eq!(frame::decode::<ProduceResponse>(answer.body).unwrap().parts[0].error, 0);
+        (taken, count) = (taken + length, count + 1);
+    }
+    count
+}
+
+fn told(node: &mut TestNode) -> Vec<BusyPartition> {
+    let connection = greet(node, 1);
+    node.send(connection, &request(Api::HotPartitions, &HotRequest::default(), &[]));
+    let sent = node.take_sent(connection);
+    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    frame::decode::<HotResponse>(answer.body)
+        .unwrap()
+        .shards
+        .into_iter()
+        .flat_map(|shard| shard.partitions)
+        .collect()
+}
+
+/// Small requests keep the first shard busy until it pushes back.
+fn overload(node: &mut TestNode) {
+    let (buyer, other) = (greet(node, 0), greet(node, 0));
+    let (orders, trickle) = (produce(node, ORDERS, 10).repeat(200), produce(node, OTHERS, 10));
+    node.send(other, &trickle);
+    for _ in 0..6 {
+        if node.shard(0).hot.is_pushing_back() {
+            return;
+        }
+        (0..6).for_each(|_| node.send(buyer, &orders));
+        assert_eq!(acknowledged(node, buyer), 1_200);
+        node.shard_mut(0).handle_work(LOOKED_EVERY);
+        node.pass(LOOKED_EVERY);
+        node.send(other, &trickle);
+    }
+    panic!("nobody is pushed back");
+}
+
+#[test]
+fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_do_not_wait() {
+    let mut node = node();
+    overload(&mut node);
+    let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, BATCH_BYTES));
+    for shard in [0, 1] {
+        let (buyer, other) = (greet(&mut node, shard), greet(&mut node, shard));
+        // Another shard learns of the pace with an answer.
+        node.send(buyer, &order);
+        node.send(buyer, &order.repeat(5));
+        node.send(other, &trickle.repeat(5));
+        assert_eq!(acknowledged(&mut node, other), 5);
+        let at_once = acknowledged(&mut node, buyer);
+        assert_eq!(at_once, 1 + shard);
+        node.pass(Duration::from_millis(400));
+        assert_eq!(at_once + acknowledged(&mut node, buyer), 6);
+    }
+}
+
+#[test]
+fn keys_are_told_to_who_may_read_the_topic_and_partitions_to_who_may_see_it() {
+    let mut node = node();
+    overload(&mut node);
+    let busy = told(&mut node).remove(0);
+    let heat = busy.heat.unwrap();
+    assert_eq!(
+        (busy.topic.as_str(), heat.limit.as_str(), heat.is_pushed_back),
+        ("orders", "processor", true)
+    );
+    assert_eq!(busy.keys, None);
+    permit(&mut node, Operation::Read, "orders", true);
+    let keys = told(&mut node).remove(0).keys.unwrap();
+    assert_eq!((keys[0].head.as_deref(), keys[0].share), (Some(&b"sale-item-123"[..]), 1_000));
+    permit(&mut node, Operation::Describe, "orders", false);
+    assert_eq!(told(&mut node), []);
+}
+
+#[test]
+fn a_shard_that_has_slept_since_tells_of_no_heat() {
+    let mut node = node();
+    overload(&mut node);
+    let (buyer, order) = (greet(&mut node, 0), produce(&node, ORDERS, 10));
+    node.send(buyer, &order);
+    node.pass(Duration::from_secs(30));
+    assert_eq!(told(&mut node), []);
+}
+
+/// Loads the first shard in bulk, with or without a neighbour. Then a connection of `shard` sends 200 large batches, and another one a
+/// small one, while the disk writes nothing. Returns how many requests were forwarded and how many batches appended by then.
+fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) {
+    let (loader, other) = (greet(&mut node, shard), greet(&mut node, shard));
+    let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, 10));
+    for _ in 0..3 {
+        node.pass(LOOKED_EVERY);
+        node.send(loader, &order.repeat(80));
+        assert_eq!(acknowledged(&mut node, loader), 80);
+        if has_neighbour {
+            node.send(other, &trickle);
+            assert_eq!(acknowledged(&mut node, other), 1);
+        }
+    }
+    let (now, before, mut effects) = (node.now, node.shard(0).store.counters().batches, Vec::new());
+    for (connection, bytes) in [(loader, &order.repeat(200)), (other, &trickle)] {
+        node.shard_mut(shard).handle(
+            now,
+            Event::Received { connection, data: Received::Lent(bytes) },
+            &mut effects,
+        );
+    }
+    let forwarded = effects.len();
+    for effect in effects {
+        let Effect::Mail { mail, .. } = effect else { panic!("{effect:?}") };
+        node.shard_mut(0).handle(now, Event::Mail { from: ShardId(1), mail }, &mut Vec::new());
+    }
+    let appended = node.shard(0).store.counters().batches - before;
+    node.send_at_once([]);
+    assert_eq!(
+        [loader, other].map(|connection| acknowledged(&mut node, connection)),
+        [200, 1],
+        "without any time passing"
+    );
+    (forwarded, appended)
+}
+
+#[test]
+fn by_default_a_bulk_load_has_a_bounded_queue_and_a_small_write_overtakes_the_rest() {
+    assert_eq!(burst(default_node(), 0, true), (0, 16 + 1));
+    assert_eq!(burst(default_node(), 1, true), (112 + 1, 16 + 1));
+}
+
+#[test]
+fn a_bulk_load_has_no_window_while_it_is_alone_or_with_a_hot_share() {
+    assert_eq!(burst(default_node(), 0, false), (0, 200 + 1));
+    assert_eq!(burst(node(), 0, true), (0, 200 + 1));
+}
+
+#[test]
+fn a_large_request_is_forwarded_while_another_connection_holds_all_bulk_slots() {
+    let mut node = default_node();
+    let (order, other) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, BATCH_BYTES));
+    let forwarded = [order.repeat(200), other.repeat(2)].map(|bytes| {
+        let (connection, now, mut effects) = (greet(&mut node, 1), node.now, Vec::new());
+        node.shard_mut(1).handle(
+            now,
+            Event::Received { connection, data: Received::Lent(&bytes) },
+            &mut effects,
+        );
+        effects.len()
+    });
+    assert_eq!(forwarded, [112, 1]);
+}

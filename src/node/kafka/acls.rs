@@ -1,0 +1,410 @@
+//! DescribeAcls, CreateAcls and DeleteAcls: permissions, as `kafka-acls` has them.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_access::permissions::{Acl, AclFilter, AlterAcls, CLUSTER, Kind, NamedBy, Operation};
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::controller::{Command, Decision};
+use ringmain_metadata::permissions::CHANGED_MAX;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::create_acls::{
+    AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
+};
+use ringmain_wire::kafka::delete_acls::{
+    DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
+};
+use ringmain_wire::kafka::describe_acls::{
+    AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
+};
+use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
+
+use super::errors::{Refused, code_of_decision};
+use super::form::Kept;
+use super::long_lists::LongList;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Kafka's number for anything, in filters.
+const ANYTHING: i8 = 1;
+/// And those for how a name is meant,
+const MATCHING: i8 = 2;
+const WHOLE: i8 = 3;
+const BEGINNING: i8 = 4;
+/// and for bans and permissions.
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+
+/// Permissions that are looked at before anything else happens, and how many of them take a step.
+const LOOKED_AT_ONCE: usize = 128;
+const LOOKED_A_STEP: usize = 8;
+/// Permissions that are told in the time of a step.
+const TOLD_A_STEP: usize = 4;
+
+/// Looks at permissions that the filters of one request may take together: as many as ten filters for each of all there can be.
+const LOOKS_MAX: usize = 1_000_000;
+/// Permissions that one request deletes.
+const DELETED_MAX: usize = 10_000;
+
+/// Permissions that are being made, in the order of the request: each with what was found wrong before anybody was asked.
+#[derive(Debug)]
+pub(super) struct Creating(Vec<Option<Refused>>);
+
+/// What is being deleted for each filter.
+#[derive(Debug)]
+pub(super) struct Deleting(Vec<Result<Vec<Acl>, Refused>>);
+
+impl ShardHost {
+    pub(super) fn kafka_describe_acls(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DescribeAclsRequest<'_> = asked.decode()?;
+        let filter = DeleteAclsFilter {
+            resource_type_filter: request.resource_type_filter,
+            resource_name_filter: request.resource_name_filter,
+            pattern_type_filter: request.pattern_type_filter,
+            principal_filter: request.principal_filter,
+            host_filter: request.host_filter,
+            operation: request.operation,
+            permission_type: request.permission_type,
+        };
+        let filter = if self.judge().is_without_logins() {
+            Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
+        } else {
+            read_filter(&filter)
+        };
+        Ok(match filter {
+            Ok(filter) => self.respond_with_list(asked, Told::new(filter)),
+            Err(Refused { code, message }) => {
+                let error_message = Some(message.into());
+                self.respond(
+                    asked,
+                    &DescribeAclsResponse { error_code: code, error_message, ..Default::default() },
+                )
+            }
+        })
+    }
+
+    pub(super) fn kafka_create_acls(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: CreateAclsRequest<'_> = asked.decode()?;
+        let is_off = self.judge().is_without_logins();
+        let read = |creation| if is_off { Err(no_security()) } else { read_creation(creation) };
+        let (mut creating, mut add) = (Vec::new(), Vec::new());
+        for wanted in request.creations.iter().map(read) {
+            match wanted {
+                Ok(acl) => {
+                    add.push(acl);
+                    creating.push(None);
+                }
+                Err(refused) => creating.push(Some(refused)),
+            }
+        }
+        let commands = add.chunks(CHANGED_MAX);
+        let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
+        let commands = commands.map(Command::AlterAcls).collect();
+        let form = asked.keep(Kept::CreateAcls(Creating(creating)));
+        Ok(self.ask_controller(asked.from, form, commands, effects))
+    }
+
+    pub(super) fn kafka_delete_acls(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DeleteAclsRequest<'_> = asked.decode()?;
+        let is_off = self.judge().is_without_logins();
+        let a_look = self.catalog.permissions().count();
+        let mut left = Left { looks: LOOKS_MAX, a_look, deletions: DELETED_MAX };
+        let find = |filter| if is_off { Err(no_security()) } else { self.acls_to_delete(filter, &mut left) };
+        let deleting = Deleting(request.filters.iter().map(find).collect());
+        // Several filters may mean the same one.
+        let remove: BTreeSet<&Acl> = deleting.0.iter().flatten().flatten().collect();
+        let remove: Vec<Acl> = remove.into_iter().cloned().collect();
+        let commands = remove.chunks(CHANGED_MAX);
+        let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
+        let commands = commands.map(Command::AlterAcls).collect();
+        let form = asked.keep(Kept::DeleteAcls(deleting));
+        Ok(self.ask_controller(asked.from, form, commands, effects))
+    }
+
+    fn acls_to_delete(&self, filter: &DeleteAclsFilter<'_>, left: &mut Left) -> Result<Vec<Acl>, Refused> {
+        let filter = read_filter(filter)?;
+        let permissions = self.catalog.permissions();
+        let found: Vec<Acl> = if let Some(acl) = filter.exact() {
+            Some(acl).filter(|acl| permissions.has(acl)).into_iter().collect()
+        } else {
+            left.looks = left.looks.checked_sub(left.a_look).ok_or_else(|| {
+                Refused::new(KafkaError::InvalidRequest, "Too many filters in a single request.")
+            })?;
+            permissions.iter().filter(|acl| filter.matches(acl)).take(left.deletions + 1).cloned().collect()
+        };
+        left.deletions = left.deletions.checked_sub(found.len()).ok_or_else(|| {
+            let message = format!("Cannot remove more than {DELETED_MAX} acls in a single delete operation.");
+            Refused::new(KafkaError::InvalidRequest, message)
+        })?;
+        Ok(found)
+    }
+}
+
+/// What the filters of one request may still take.
+struct Left {
+    looks: usize,
+    /// What one that is not exact takes.
+    a_look: usize,
+    deletions: usize,
+}
+
+fn no_security() -> Refused {
+    Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured.")
+}
+
+/// Who may not change permissions hears so of each that it wants to make.
+pub(super) fn refuse_creations(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: CreateAclsRequest<'_> = asked.decode()?;
+    let refused = request.creations.iter().map(|_| Some(Refused::denied(Kind::Cluster)));
+    let creating = Creating(refused.collect());
+    Ok(host.respond(asked, &creating.response(&[])))
+}
+
+/// The same where it wants to delete some.
+pub(super) fn refuse_deletions(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: DeleteAclsRequest<'_> = asked.decode()?;
+    let refused = request.filters.iter().map(|_| Err(Refused::denied(Kind::Cluster)));
+    let deleting = Deleting(refused.collect());
+    Ok(host.respond(asked, &deleting.response(&[])))
+}
+
+impl Creating {
+    pub(super) fn response(&self, decisions: &[Decision]) -> CreateAclsResponse<'_> {
+        let mut asked = 0;
+        let result = |refused: &Option<Refused>| {
+            let refused = refused.clone().or_else(|| {
+                let decision = &decisions[asked / CHANGED_MAX];
+                asked += 1;
+                refusal(decision)
+            });
+            let (error_code, message) = refused.map(|refused| (refused.code, refused.message)).unzip();
+            AclCreationResult {
+                error_code: error_code.unwrap_or_default(),
+                error_message: message.map(Cow::Owned),
+            }
+        };
+        CreateAclsResponse { results: self.0.iter().map(result).collect(), ..Default::default() }
+    }
+}
+
+impl Deleting {
+    pub(super) fn response(&self, decisions: &[Decision]) -> DeleteAclsResponse<'_> {
+        let failed = decisions.iter().find_map(refusal);
+        let result = |found| deleted(found, failed.as_ref());
+        DeleteAclsResponse { filter_results: self.0.iter().map(result).collect(), ..Default::default() }
+    }
+}
+
+/// What became of what a filter means.
+fn deleted<'a>(found: &'a Result<Vec<Acl>, Refused>, failed: Option<&Refused>) -> DeleteAclsFilterResult<'a> {
+    let (acls, refused) = match found {
+        Ok(acls) => (&acls[..], failed.filter(|_| !acls.is_empty())),
+        Err(refused) => (&[][..], Some(refused)),
+    };
+    let acls = if refused.is_none() { acls } else { &[] };
+    DeleteAclsFilterResult {
+        error_code: refused.map_or(KafkaError::None, |refused| refused.code),
+        error_message: refused.map(|refused| Cow::Owned(refused.message.clone())),
+        matching_acls: acls.iter().map(deleted_acl).collect(),
+    }
+}
+
+fn refusal(decision: &Decision) -> Option<Refused> {
+    let refusal = decision.as_ref().err()?;
+    Some(Refused::new(code_of_decision(refusal.reason), refusal.message.as_str()))
+}
+
+fn deleted_acl(acl: &Acl) -> DeleteAclsMatchingAcl<'_> {
+    DeleteAclsMatchingAcl {
+        resource_type: acl.kind.number().cast_signed(),
+        resource_name: Cow::Borrowed(&acl.name),
+        pattern_type: pattern_type(acl.is_prefix),
+        principal: Cow::Borrowed(&acl.principal),
+        host: Cow::Borrowed(&acl.host),
+        operation: acl.operation.number().cast_signed(),
+        permission_type: permission_type(acl.is_allowed),
+        ..Default::default()
+    }
+}
+
+const fn pattern_type(is_prefix: bool) -> i8 {
+    if is_prefix { BEGINNING } else { WHOLE }
+}
+
+const fn permission_type(is_allowed: bool) -> i8 {
+    if is_allowed { ALLOW } else { DENY }
+}
+
+/// What a filter means. Kafka knows no filter for what it has no number for.
+fn read_filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Refused> {
+    let unknown = |what: &str| Refused::new(KafkaError::InvalidRequest, format!("Unknown {what}."));
+    let kind = filter.resource_type_filter;
+    let kind = any_or(kind, Kind::of_number(kind.cast_unsigned()));
+    let by = match filter.pattern_type_filter {
+        ANYTHING => Some(NamedBy::Either),
+        MATCHING => Some(NamedBy::Matching),
+        WHOLE => Some(NamedBy::Whole),
+        BEGINNING => Some(NamedBy::Beginning),
+        _ => None,
+    };
+    let operation = any_or(filter.operation, Operation::of_number(filter.operation.cast_unsigned()));
+    let is_allowed = any_or(filter.permission_type, read_permission(filter.permission_type));
+    let (Some(kind), Some(by)) = (kind, by) else { return Err(unknown("patternFilter")) };
+    let (Some(operation), Some(is_allowed)) = (operation, is_allowed) else {
+        return Err(unknown("entryFilter"));
+    };
+    let owned = |text: Option<&str>| text.map(str::to_owned);
+    Ok(AclFilter {
+        principal: owned(filter.principal_filter),
+        kind,
+        name: owned(filter.resource_name_filter),
+        by,
+        operation,
+        is_allowed,
+        host: owned(filter.host_filter),
+    })
+}
+
+/// What a number in a filter stands for, if that is known; the inner one is none for anything.
+#[expect(clippy::option_option, reason = "the outer one says whether there is such a number")]
+fn any_or<T>(number: i8, known: Option<T>) -> Option<Option<T>> {
+    if number == ANYTHING { Some(None) } else { known.map(Some) }
+}
+
+fn read_permission(number: i8) -> Option<bool> {
+    match number {
+        ALLOW => Some(true),
+        DENY => Some(false),
+        _ => None,
+    }
+}
+
+/// A permission that a client wants to make; in Kafka's words where it cannot be.
+fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
+    let refuse = |message: String| Refused::new(KafkaError::InvalidRequest, message);
+    let invalid = |what: &str, number: i8| {
+        let word = match number {
+            ANYTHING => "ANY",
+            MATCHING if what == "patternType" => "MATCH",
+            _ => "UNKNOWN",
+        };
+        refuse(format!("Invalid {what} {word}"))
+    };
+    let &AclCreation {
+        resource_type, resource_name, resource_pattern_type, operation, permission_type, ..
+    } = creation;
+    let kind = Kind::of_number(resource_type.cast_unsigned());
+    if kind == Some(Kind::Cluster) && resource_name != CLUSTER {
+        return Err(refuse(format!("The only valid name for the CLUSTER resource is {CLUSTER}")));
+    }
+    if resource_name.is_empty() {
+        return Err(refuse("Invalid empty resource name".to_owned()));
+    }
+    let is_prefix = match resource_pattern_type {
+        WHOLE => Some(false),
+        BEGINNING => Some(true),
+        _ => None,
+    };
+    let acl = Acl {
+        kind: kind.ok_or_else(|| invalid("resourceType", resource_type))?,
+        is_prefix: is_prefix.ok_or_else(|| invalid("patternType", resource_pattern_type))?,
+        operation: Operation::of_number(operation.cast_unsigned())
+            .ok_or_else(|| invalid("operation", operation))?,
+        is_allowed: read_permission(permission_type)
+            .ok_or_else(|| invalid("permissionType", permission_type))?,
+        principal: creation.principal.to_owned(),
+        name: resource_name.to_owned(),
+        host: creation.host.to_owned(),
+    };
+    if !acl.principal.contains(':') {
+        return Err(refuse(format!(
+            "Could not parse principal from `{}` (no colon is present separating the principal type from the principal name)",
+            acl.principal
+        )));
+    }
+    acl.check().map_err(refuse)?;
+    Ok(acl)
+}
+
+/// Permissions for one thing that are told in one piece.
+const TOLD_AT_ONCE: usize = 1_000;
+
+/// What is left to be told of permissions: first all are looked at, then those that are meant are told by what they are for.
+#[derive(Debug)]
+struct Told {
+    filter: AclFilter,
+    /// The last one that was looked at.
+    last: Option<Acl>,
+    has_looked: bool,
+    found: BTreeMap<(Kind, String, bool), Vec<Acl>>,
+}
+
+impl Told {
+    fn new(filter: AclFilter) -> Self {
+        Self { filter, last: None, has_looked: false, found: BTreeMap::new() }
+    }
+
+    fn look_on(&mut self, host: &ShardHost) {
+        let next = host.catalog.permissions().after(self.last.as_ref()).take(LOOKED_AT_ONCE);
+        let next: Vec<&Acl> = next.collect();
+        for acl in next.iter().filter(|acl| self.filter.matches(acl)) {
+            let thing = (acl.kind, acl.name.clone(), acl.is_prefix);
+            self.found.entry(thing).or_default().push((*acl).clone());
+        }
+        self.has_looked = next.len() < LOOKED_AT_ONCE;
+        self.last = next.last().map(|&acl| acl.clone());
+    }
+}
+
+impl LongList for Told {
+    type Answer<'a> = DescribeAclsResponse<'a>;
+
+    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+        if !self.has_looked {
+            left.spend(LOOKED_AT_ONCE / LOOKED_A_STEP);
+            self.look_on(host);
+            return true;
+        }
+        let Some((thing, mut acls)) = self.found.pop_first() else { return false };
+        let rest = acls.split_off(acls.len().min(TOLD_AT_ONCE));
+        if !rest.is_empty() {
+            self.found.insert(thing.clone(), rest);
+        }
+        let (kind, name, is_prefix) = thing;
+        left.spend(1 + acls.len() / TOLD_A_STEP);
+        let described = |acl: &'_ Acl| AclDescription {
+            principal: Cow::Owned(acl.principal.clone()),
+            host: Cow::Owned(acl.host.clone()),
+            operation: acl.operation.number().cast_signed(),
+            permission_type: permission_type(acl.is_allowed),
+        };
+        told.push(&DescribeAclsResource {
+            resource_type: kind.number().cast_signed(),
+            resource_name: Cow::Borrowed(&name),
+            pattern_type: pattern_type(is_prefix),
+            acls: acls.iter().map(described).collect(),
+        });
+        true
+    }
+
+    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> DescribeAclsResponse<'a> {
+        DescribeAclsResponse { resources: Elements::Written(told), ..Default::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+use ringmain_access::permissions::Resource;
+use ringmain_metadata::catalog::Change;
+use ringmain_wire::kafka::Records;
+use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+
+use super::*;
+use crate::kafka::testing::{Client, batch};
+
+fn creation<'a>(resource_type: i8, resource_name: &'a str, operation: i8) -> AclCreation<'a> {
+    AclCreation {
+        resource_type,
+        resource_name,
+        resource_pattern_type: WHOLE,
+        principal: "User:ann",
+        host: "*",
+        operation,
+        permission_type: ALLOW,
+    }
+}
+
+/// What is wrong with each; nothing where that has no words.
+fn create(client: &mut Client, creations: Vec<AclCreation<'_>>) -> Vec<(KafkaError, String)> {
+    let answer = client.ask(&CreateAclsRequest { creations });
+    let response: CreateAclsResponse<'_> = answer.read();
+    let results = response.results.iter();
+    results
+        .map(|result| (result.error_code, result.error_message.as_deref().unwrap_or_default().to_owned()))
+        .collect()
+}
+
+fn any<'a>() -> DeleteAclsFilter<'a> {
+    DeleteAclsFilter {
+        resource_type_filter: ANYTHING,
+        pattern_type_filter: ANYTHING,
+        operation: ANYTHING,
+        permission_type: ANYTHING,
+        ..Default::default()
+    }
+}
+
+/// Names of things with the operations that are permitted there.
+fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, Vec<i8>)> {
+    let answer = client.ask(&DescribeAclsRequest {
+        resource_type_filter: filter.resource_type_filter,
+        resource_name_filter: filter.resource_name_filter,
+        pattern_type_filter: filter.pattern_type_filter,
+        principal_filter: filter.principal_filter,
+        host_filter: filter.host_filter,
+        operation: filter.operation,
+        permission_type: filter.permission_type,
+    });
+    let response: DescribeAclsResponse<'_> = answer.read();
+    assert_eq!(response.error_code, KafkaError::None);
+    let told = response.resources.iter().map(|resource| {
+        (resource.resource_name.to_string(), resource.acls.iter().map(|acl| acl.operation).collect())
+    });
+    told.collect()
+}
+
+#[test]
+fn permissions_are_made_told_and_deleted_as_with_kafka() {
+    let mut client = Client::permitted(2, &[]);
+    client.permit(&[], Some(true));
+    let prefix = AclCreation { resource_pattern_type: BEGINNING, ..creation(2, "ord", 4) };
+    let wanted = vec![creation(2, "orders", 3), prefix, creation(2, "orders", 8), creation(4, CLUSTER, 2)];
+    let done = vec![(KafkaError::None, String::new()); 4];
+    assert_eq!(create(&mut client, wanted.clone()), done);
+    assert_eq!(create(&mut client, wanted), done, "they may be there");
+    let told = |name: &str, operations: &[i8]| (name.to_owned(), operations.to_vec());
+    let all = [told("ord", &[4]), told("orders", &[3, 8]), told(CLUSTER, &[2])];
+    assert_eq!(describe(&mut client, &any()), all);
+    let matching = || DeleteAclsFilter {
+        resource_type_filter: 2,
+        resource_name_filter: Some("orders-eu"),
+        pattern_type_filter: MATCHING,
+        ..any()
+    };
+    assert_eq!(describe(&mut client, &matching()), all[..1]);
+
+    let exact = DeleteAclsFilter {
+        resource_type_filter: 2,
+        resource_name_filter: Some("orders"),
+        pattern_type_filter: WHOLE,
+        principal_filter: Some("User:ann"),
+        host_filter: Some("*"),
+        operation: 3,
+        permission_type: ALLOW,
+    };
+    let none = DeleteAclsFilter { principal_filter: Some("User:eve"), ..any() };
+    let unknown = DeleteAclsFilter { operation: 99, ..any() };
+    let filters = vec![matching(), exact.clone(), exact, none, unknown];
+    let answer = client.ask(&DeleteAclsRequest { filters });
+    let response: DeleteAclsResponse<'_> = answer.read();
+    let deleted =
+        response.filter_results.iter().map(|result| (result.error_code, result.matching_acls.len()));
+    let (done, refused) = (KafkaError::None, KafkaError::InvalidRequest);
+    assert!(deleted.eq([(done, 1), (done, 1), (done, 1), (done, 0), (refused, 0)]));
+    assert_eq!(describe(&mut client, &any()), [told("orders", &[8]), told(CLUSTER, &[2])]);
+}
+
+#[test]
+fn what_cannot_be_permitted_is_refused_in_kafkas_words_and_all_else_is_done() {
+    let mut client = Client::permitted(1, &[]);
+    client.permit(&[], Some(true));
+    let good = || creation(2, "orders", 3);
+    for (bad, words) in [
+        (creation(4, "ours", 3), "The only valid name for the CLUSTER resource is kafka-cluster"),
+        (creation(2, "", 3), "Invalid empty resource name"),
+        (creation(1, "orders", 3), "Invalid resourceType ANY"),
+        (creation(2, "orders", 1), "Invalid operation ANY"),
+        (AclCreation { resource_pattern_type: MATCHING, ..good() }, "Invalid patternType MATCH"),
+        (AclCreation { permission_type: 7, ..good() }, "Invalid permissionType UNKNOWN"),
+        (
+            AclCreation { principal: "ann", ..good() },
+            "Could not parse principal from `ann` (no colon is present separating the principal type from the principal name)",
+        ),
+        // Kafka takes it, and it never matches.
+        (
+            AclCreation { host: "localhost", ..good() },
+            "\"localhost\" is no IP address; names and networks are not taken, * stands for all",
+        ),
+    ] {
+        let told = create(&mut client, vec![bad, good()]);
+        assert_eq!(told, [(KafkaError::InvalidRequest, words.to_owned()), (KafkaError::None, String::new())]);
+    }
+    assert_eq!(describe(&mut client, &any()).len(), 1);
+}
+
+#[test]
+fn very_many_are_told_and_deleted() {
+    let mut client = Client::permitted(1, &[]);
+    client.permit(&[], Some(true));
+    let names: Vec<String> = (0..2 * CHANGED_MAX + 1).map(|number| format!("topic-{number:05}")).collect();
+    let told = create(&mut client, names.iter().map(|name| creation(2, name, 3)).collect());
+    assert!(told.len() == names.len() && told.iter().all(|(code, _)| *code == KafkaError::None));
+    let told: Vec<String> = describe(&mut client, &any()).into_iter().map(|(name, _)| name).collect();
+    assert_eq!(told, names);
+    let answer = client.ask(&DeleteAclsRequest { filters: vec![any()] });
+    let response: DeleteAclsResponse<'_> = answer.read();
+    assert_eq!(response.filter_results[0].matching_acls.len(), names.len());
+    assert!(describe(&mut client, &any()).is_empty());
+}
+
+#[test]
+fn where_nobody_can_log_in_there_are_none() {
+    let mut client = Client::new(1);
+    let off = KafkaError::SecurityDisabled;
+    let told = create(&mut client, vec![creation(2, "orders", 3)]);
+    assert_eq!(told, [(off, "No Authorizer is configured.".to_owned())]);
+    let answer = client.ask(&DescribeAclsRequest { resource_type_filter: ANYTHING, ..Default::default() });
+    let response: DescribeAclsResponse<'_> = answer.read();
+    assert_eq!(response.error_code, off);
+    assert_eq!(response.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
+    let answer = client.ask(&DeleteAclsRequest { filters: vec![any()] });
+    assert_eq!(answer.read::<DeleteAclsResponse<'_>>().filter_results[0].error_code, off);
+}
+
+#[test]
+fn who_creates_a_topic_sees_its_settings_only_if_that_is_permitted() {
+    let orders = Resource::topic("orders");
+    let mut client = Client::permitted(1, &[(Operation::Create, orders)]);
+    let told = |client: &mut Client| {
+        let topic =
+            CreatableTopic { name: "orders", num_partitions: 1, replication_factor: 1, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
+        let answer = client.ask(&request);
+        let response: CreateTopicsResponse<'_> = answer.read();
+        let created = response.topics.iter().next().unwrap();
+        assert_eq!(created.error_code, KafkaError::None);
+        (
+            created.topic_config_error_code,
+            created.configs.as_ref().unwrap().is_empty(),
+            created.num_partitions,
+        )
+    };
+    assert_eq!(told(&mut client), (KafkaError::TopicAuthorizationFailed, true, -1));
+    client.permit(&[(Operation::DescribeConfigs, orders)], None);
+    assert_eq!(told(&mut client), (KafkaError::None, false, 1));
+}
+
+#[test]
+fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
+    let orders = Resource::topic("orders");
+    let operations = [Operation::Create, Operation::Write, Operation::Read];
+    let mut client = Client::permitted(2, &operations.map(|operation| (operation, orders)));
+    client.create("orders", 2);
+    // Less than the fetch waits for, on both shards.
+    (0..2).for_each(|index| client.produce("orders", index, &batch(5, &["before"])));
+    let part = |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
+    let topic = FetchTopic { topic: "orders", partitions: vec![part(0), part(1)], ..Default::default() };
+    let fetch =
+        FetchRequest { max_wait_ms: 60_000, min_bytes: 1_000, topics: vec![topic], ..Default::default() };
+    let connection = client.connection(0);
+    client.send(connection, 12, &fetch);
+    assert!(client.answer(connection, 12).is_none());
+
+    let acls = client.node.shard(0).catalog().permissions().iter();
+    let remove = acls.filter(|acl| acl.operation == Operation::Read).cloned().collect();
+    client.node.apply(&Change::AlterAcls(AlterAcls { remove, ..AlterAcls::default() }));
+    client.produce("orders", 1, &batch(5, &[&"after".repeat(1_000)]));
+    let mut next_response = |resend: bool| {
+        if resend {
+            client.send(connection, 12, &fetch);
+        }
+        let answer = client.answer(connection, 12).expect("it waits no longer");
+        let response: FetchResponse<'_> = answer.read();
+        let parts = response.responses[0].partitions.iter();
+        parts
+            .map(|part| (part.error_code, matches!(part.records, Records::Within([_, ..]))))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(next_response(false), [(KafkaError::None, false); 2]);
+    assert_eq!(next_response(true), [(KafkaError::TopicAuthorizationFailed, false); 2]);
+}

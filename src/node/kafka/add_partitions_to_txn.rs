@@ -1,0 +1,82 @@
+//! AddPartitionsToTxn: partitions belong to a transaction before it writes to them, in the older protocol.
+
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnTopicResult,
+};
+use ringmain_wire::native::transactions::TransactionTopic;
+use ringmain_wire::peer::TransactionWish as Wish;
+
+use super::form::Kept;
+use super::topics::{PartRefused, Topic, Topics};
+use super::transactions::{ID_DENIED, incarnation};
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::transactions::Reach;
+
+impl ShardHost {
+    pub(super) fn kafka_add_partitions_to_txn(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
+        let (id, named) = (request.v3_and_below_transactional_id, request.v3_and_below_topics.into_iter());
+        if !self.may_transact(asked, id) {
+            let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
+            return Ok(self.respond(asked, &topics.added(ID_DENIED)));
+        }
+        let mut topics =
+            Topics::new(named.map(|topic| self.asked_topic(asked, topic.name, topic.partitions)));
+        let all: Vec<_> = topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
+            .collect();
+        for (place, &partition) in all.iter().enumerate() {
+            match self.catalog.topic_of(partition) {
+                Some(topic) if topic.is_internal() => topics.refuse(place, KafkaError::InvalidTopic),
+                Some(_) => {}
+                None => topics.refuse(place, KafkaError::UnknownTopicOrPartition),
+            }
+        }
+        if all.is_empty() || (0..all.len()).any(|place| topics.is_refused(place)) {
+            return Ok(self.respond(asked, &topics.added(KafkaError::OperationNotAttempted)));
+        }
+        let enrolled = |topic: &Topic| TransactionTopic {
+            name: topic.name.clone(),
+            id: topic.id,
+            partitions: topic.partitions.iter().map(|&index| topic.partition(index).index).collect(),
+        };
+        let wish = Wish::Enrol {
+            holder: incarnation(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
+            topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
+            only_checks: false,
+        };
+        let question = self.address(Reach::Node, id, wish);
+        Ok(self.kafka_ask_transaction(asked, Kept::AddPartitions(topics), question))
+    }
+}
+
+impl Topics {
+    /// `code` is said of all that are not refused.
+    pub(super) fn added(&self, code: KafkaError) -> AddPartitionsToTxnResponse<'_> {
+        let partition = |_: &Topic, partition_index, result: Result<KafkaError, PartRefused>| {
+            AddPartitionsToTxnPartitionResult {
+                partition_index,
+                partition_error_code: result.unwrap_or_else(|refused| refused.code),
+            }
+        };
+        let topic = |topic: &'_ Topic, results_by_partition| AddPartitionsToTxnTopicResult {
+            name: topic.name.clone().into(),
+            results_by_partition,
+        };
+        AddPartitionsToTxnResponse {
+            results_by_topic_v3_and_below: self.answers(core::iter::repeat(code), partition, topic),
+            ..Default::default()
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! AlterClientQuotas: quotas, as `kafka-configs --alter` changes them. Each entity is decided on by itself.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use ringmain_access::permissions::Kind;
+use ringmain_access::quotas::{AlterQuota, Entity};
+use ringmain_metadata::controller::{Command, Decision};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntity, AlteredEntry, EntityData, EntryData,
+};
+
+use super::errors::{Refused, code_of_decision};
+use super::form::Kept;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Entities as their client has named them, each with what was found wrong before anybody was asked.
+#[derive(Debug)]
+pub(super) struct Changing(Vec<(Vec<AlteredEntity<'static>>, Option<Refused>)>);
+
+/// Who may not change quotas hears so of each.
+pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: AlterClientQuotasRequest<'_> = asked.decode()?;
+    let refused = request.entries.iter().map(|entry| (named(entry), Some(Refused::denied(Kind::Cluster))));
+    Ok(host.respond(asked, &Changing(refused.collect()).response(Vec::new())))
+}
+
+impl ShardHost {
+    pub(super) fn kafka_alter_quotas(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: AlterClientQuotasRequest<'_> = asked.decode()?;
+        let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), BTreeSet::new());
+        for entry in &request.entries {
+            let refused = match wanted(entry) {
+                Ok(alter) if !seen.insert(alter.owner()) => {
+                    Some(format!("Ignoring duplicate entity {}", alter.entity))
+                }
+                Ok(_) if request.validate_only => None,
+                Ok(alter) => {
+                    commands.push_back(Command::AlterQuota(alter));
+                    None
+                }
+                Err(problem) => Some(problem),
+            };
+            changing.push((
+                named(entry),
+                refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem)),
+            ));
+        }
+        let form = asked.keep(Kept::AlterQuotas(Changing(changing)));
+        Ok(self.ask_controller(asked.from, form, commands, effects))
+    }
+}
+
+impl Changing {
+    /// There are no decisions for who only validates.
+    pub(super) fn response(&self, decisions: Vec<Decision>) -> AlterClientQuotasResponse<'_> {
+        let mut decisions = decisions.into_iter();
+        let entry = |(entity, refused): &(Vec<AlteredEntity<'static>>, Option<Refused>)| {
+            let refused = refused.clone().or_else(|| {
+                let refusal = decisions.next()?.err()?;
+                Some(Refused::new(code_of_decision(refusal.reason), refusal.message))
+            });
+            EntryData {
+                error_code: refused.as_ref().map_or(KafkaError::None, |refused| refused.code),
+                error_message: refused.map(|refused| refused.message.into()),
+                entity: entity.clone(),
+            }
+        };
+        AlterClientQuotasResponse { entries: self.0.iter().map(entry).collect(), ..Default::default() }
+    }
+}
+
+fn wanted(entry: &AlteredEntry<'_>) -> Result<AlterQuota, String> {
+    let entity = Entity::parse(entry.entity.iter().map(|part| (part.entity_type, part.entity_name)))?;
+    AlterQuota::new(entity, entry.ops.iter().map(|op| (op.key, (!op.remove).then_some(op.value))))
+}
+
+fn named(entry: &AlteredEntry<'_>) -> Vec<AlteredEntity<'static>> {
+    let part = |part: &EntityData<'_>| AlteredEntity {
+        entity_type: part.entity_type.to_owned().into(),
+        entity_name: part.entity_name.map(|name| name.to_owned().into()),
+    };
+    entry.entity.iter().map(part).collect()
+}

@@ -1,0 +1,186 @@
+//! ApiVersions: what this broker serves. The first request of nearly every client.
+
+use ringmain_access::login::Demand;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::api_versions::{
+    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use ringmain_wire::kafka::{Api, ErrorCode, Response};
+
+use super::registry::{ROWS, Row};
+use super::{Asked, Closing, end_txn, produce, sasl, txn_offset_commit};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Kafka's name for the versions that a cluster writes its metadata in. Tools tell the broker's version by it.
+const METADATA_VERSION: &str = "metadata.version";
+/// The oldest that clients of Kafka 4 know.
+const METADATA_VERSION_MIN: i16 = 7;
+/// That of Kafka 4.1, whose APIs are served.
+const METADATA_VERSION_MAX: i16 = 27;
+
+/// Kafka's name for what kinds of groups a cluster has,
+const GROUP_VERSION: &str = "group.version";
+/// and the one from which on coordinators assign (KIP-848).
+const GROUPS_ASSIGNED: i16 = 1;
+const VERSION_OF_FEATURES_FROM_0: i16 = 4;
+
+/// Kafka's name for the protocol of transactions,
+const TRANSACTION_VERSION: &str = "transaction.version";
+/// the one in which each has an epoch of its own (KIP-890),
+const TRANSACTIONS_WITH_EPOCHS: i16 = 2;
+/// and the versions of requests that only those speak who know that it is in force.
+const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
+    (Api::Produce, produce::VERSION_OF_ENROLLING),
+    (Api::EndTxn, end_txn::VERSION_OF_EPOCHS),
+    (Api::TxnOffsetCommit, txn_offset_commit::VERSION_OF_ENROLLING),
+];
+
+impl ShardHost {
+    pub(super) fn kafka_api_versions(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: ApiVersionsRequest<'_> = asked.decode()?;
+        let error_code = self.check_client(asked.header.version, &request);
+        if error_code != ErrorCode::None {
+            return Ok(self.respond(asked, &ApiVersionsResponse { error_code, ..Default::default() }));
+        }
+        let metadata = SupportedFeatureKey {
+            name: METADATA_VERSION.into(),
+            min_version: METADATA_VERSION_MIN,
+            max_version: METADATA_VERSION_MAX,
+        };
+        let from_0 = [(GROUP_VERSION, GROUPS_ASSIGNED), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
+        let from_0 = from_0.map(|(name, max_version)| SupportedFeatureKey {
+            name: name.into(),
+            min_version: 0,
+            max_version,
+        });
+        // Older clients fail where a feature begins at 0.
+        let from_0 = from_0.into_iter().filter(|_| asked.header.version >= VERSION_OF_FEATURES_FROM_0);
+        let finalized = |name: &'static str, level| FinalizedFeatureKey {
+            name: name.into(),
+            max_version_level: level,
+            min_version_level: level,
+        };
+        // A fenced node may be about to learn that its cluster has logins.
+        let has_logins = self.login_desk.logins.demand != Demand::Off || self.is_fenced();
+        let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
+        // It is switched on when all nodes have it. Clients go by the features with the highest epoch that any node tells.
+        let has_transactions = self.has_transactions();
+        self.connections
+            .entry(asked.from.connection)
+            .and_modify(|it| it.has_older_versions = !has_transactions);
+        let told = |row: &Row| {
+            let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !has_transactions);
+            ApiVersion::told(
+                row.api,
+                &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
+            )
+        };
+        let transactions = has_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
+        let always =
+            [finalized(GROUP_VERSION, GROUPS_ASSIGNED), finalized(METADATA_VERSION, METADATA_VERSION_MAX)];
+        let response = ApiVersionsResponse {
+            api_keys: rows.map(told).collect(),
+            supported_features: [metadata].into_iter().chain(from_0).collect(),
+            finalized_features_epoch: i64::from(has_transactions),
+            finalized_features: always.into_iter().chain(transactions).collect(),
+            ..Default::default()
+        };
+        Ok(self.respond(asked, &response))
+    }
+
+    /// A version that is not served. Only who asks for versions is told: in the oldest form, which every client reads.
+    pub(super) fn refuse_version(&mut self, asked: &Asked<'_>, row: &Row) -> Result<Flow, Closing> {
+        if row.api != Api::ApiVersions {
+            return Err(Closing::NotServed);
+        }
+        let response = ApiVersionsResponse::unsupported(&row.versions);
+        let bytes = response.encode(asked.header.correlation_id, 0).into_bytes();
+        self.answer_at_once(asked.from.connection, bytes);
+        Ok(Flow::Next)
+    }
+
+    fn check_client(&self, version: i16, request: &ApiVersionsRequest<'_>) -> ErrorCode {
+        let names = [request.client_software_name, request.client_software_version];
+        if version >= 3 && !names.into_iter().all(is_software_name) {
+            return ErrorCode::InvalidRequest;
+        }
+        // A client that has found another cluster or node where this one is now begins anew (KIP-1242).
+        let is_other_cluster = request.cluster_id.is_some_and(|id| id != self.kafka_cluster_id());
+        let is_other_node = request.node_id >= 0 && request.node_id != self.kafka_node_id();
+        if is_other_cluster || is_other_node { ErrorCode::RebootstrapRequired } else { ErrorCode::None }
+    }
+}
+
+/// Kafka's rule (KIP-511): letters and digits, with dots and dashes between them.
+fn is_software_name(name: &str) -> bool {
+    let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
+    let outer = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
+    outer(name.as_bytes().first()) && outer(name.as_bytes().last()) && name.bytes().all(inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::kafka::Request;
+
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    const CLIENT: ApiVersionsRequest<'_> = ApiVersionsRequest {
+        client_software_name: "a-client",
+        client_software_version: "1.0",
+        cluster_id: None,
+        node_id: -1,
+    };
+
+    #[test]
+    fn every_version_is_answered_with_what_is_served() {
+        for version in 0..=5 {
+            let answer = Client::new(1).ask_shard(0, version, &CLIENT);
+            let response: ApiVersionsResponse<'_> = answer.read();
+            assert_eq!(
+                (response.error_code, response.api_keys.len()),
+                (ErrorCode::None, ROWS.len() - 2),
+                "nobody logs in"
+            );
+            // Older clients of librdkafka compress only for brokers that have it.
+            assert!(response.api_keys.iter().any(|api| api.api_key == 0 && api.min_version == 0));
+        }
+    }
+
+    #[test]
+    fn a_version_of_the_future_is_told_which_there_are_in_the_oldest_form() {
+        let mut client = Client::new(1);
+        let connection = client.connection(0);
+        let mut frame = CLIENT.encode(7, "test", 5).into_bytes().to_vec();
+        frame[7] = 99;
+        client.node.send(connection, &frame);
+        let answer = client.answer(connection, 0).expect("an answer");
+        let response: ApiVersionsResponse<'_> = answer.read();
+        assert_eq!(response.error_code, ErrorCode::UnsupportedVersion);
+        let versions = [ApiVersion { api_key: 18, min_version: 0, max_version: 5 }];
+        assert_eq!(response.api_keys, versions);
+        frame[5] = 3;
+        client.node.send(connection, &frame);
+        assert!(client.node.is_closed(connection), "nobody else is told");
+    }
+
+    #[test]
+    fn who_means_another_cluster_or_node_begins_anew() {
+        let mut client = Client::new(1);
+        let cluster_id = client.node.shard(0).kafka_cluster_id();
+        let mut code = |cluster_id, node_id, client_software_name| {
+            let request = ApiVersionsRequest { cluster_id, node_id, client_software_name, ..CLIENT };
+            client.ask_shard(0, 5, &request).read::<ApiVersionsResponse<'_>>().error_code
+        };
+        assert_eq!(code(Some(&cluster_id), 1, "a"), ErrorCode::None);
+        assert_eq!(code(Some("another"), 1, "a"), ErrorCode::RebootstrapRequired);
+        assert_eq!(code(Some(&cluster_id), 2, "a"), ErrorCode::RebootstrapRequired);
+        assert_eq!(code(None, -1, "-a"), ErrorCode::InvalidRequest);
+    }
+}

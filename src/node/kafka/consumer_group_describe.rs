@@ -1,0 +1,102 @@
+//! ConsumerGroupDescribe: groups of the consumer protocol with their members (KIP-848). Tools ask for any group here first, and then
+//! DescribeGroups for those that are none.
+
+use std::collections::BTreeSet;
+
+use ringmain_coordinators::groups::{
+    ConsumerGroupDescription, ConsumerMemberDescription, GroupError, GroupType, TopicShare,
+};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::consumer_group_describe::{
+    Assignment, ConsumerGroupDescribeRequest, DescribedGroup, Member, TopicPartitions,
+};
+
+use super::groups::code_of;
+use super::several_groups::Wish;
+use super::sight::Sight;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+impl ShardHost {
+    pub(super) fn kafka_consumer_group_describe(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: ConsumerGroupDescribeRequest<'_> = asked.decode()?;
+        let groups = request.group_ids.iter().map(|&group| group.to_owned());
+        let operations = request.include_authorized_operations;
+        self.kafka_ask_about_groups(asked, Wish::DescribeConsumers, operations, groups, effects)
+    }
+}
+
+/// A group as a client may see it: not at all, if its members read a topic that is hidden from the client.
+pub(super) fn seen<'a>(
+    description: &'a ConsumerGroupDescription,
+    sight: Sight<'_>,
+) -> Result<&'a ConsumerGroupDescription, GroupError> {
+    let shares = description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
+    let topics: BTreeSet<&str> = shares.map(|share| &*share.topic).collect();
+    let is_seen = topics.into_iter().all(|topic| sight.shows_topic(topic));
+    if is_seen { Ok(description) } else { Err(GroupError::HiddenTopic) }
+}
+
+/// What is told of a group.
+pub(super) fn described<'a>(
+    name: &'a str,
+    described: Result<&'a ConsumerGroupDescription, GroupError>,
+    operations: impl FnOnce() -> i32,
+) -> DescribedGroup<'a> {
+    let authorized_operations = if described.is_ok() { operations() } else { i32::MIN };
+    let described = match described {
+        Ok(description) => DescribedGroup {
+            group_state: description.state.name().into(),
+            group_epoch: description.epoch,
+            assignment_epoch: description.target_epoch,
+            assignor_name: description.assignor.into(),
+            members: description.members.iter().map(member).collect(),
+            ..Default::default()
+        },
+        Err(error) => DescribedGroup {
+            error_code: code_of(&error),
+            // In Kafka's words, which its tools print.
+            error_message: match error {
+                GroupError::UnknownGroup => Some(format!("Group {name} not found.").into()),
+                GroupError::NotPermitted => None,
+                error => Some(error.to_string().into()),
+            },
+            ..Default::default()
+        },
+    };
+    DescribedGroup { group_id: name.into(), authorized_operations, ..described }
+}
+
+fn member(member: &ConsumerMemberDescription) -> Member<'_> {
+    Member {
+        member_id: (&*member.id).into(),
+        instance_id: member.instance.as_deref().map(Into::into),
+        rack_id: member.rack.as_deref().map(Into::into),
+        member_epoch: member.epoch,
+        client_id: member.client_id.as_str().into(),
+        client_host: member.client_host.as_str().into(),
+        subscribed_topic_names: member.topics.iter().map(|topic| topic.as_str().into()).collect(),
+        subscribed_topic_regex: member.pattern.as_deref().map(Into::into),
+        assignment: assignment(&member.assigned),
+        target_assignment: assignment(&member.target),
+        member_type: match member.kind {
+            GroupType::Classic => 0,
+            GroupType::Consumer => 1,
+        },
+    }
+}
+
+fn assignment(shares: &[TopicShare]) -> Assignment<'_> {
+    let topic = |share: &'_ TopicShare| TopicPartitions {
+        topic_id: share.id,
+        topic_name: share.topic.clone().into(),
+        partitions: share.partitions.iter().map(|partition| partition.get().cast_signed()).collect(),
+    };
+    Assignment { topic_partitions: shares.iter().map(topic).collect() }
+}

@@ -1,0 +1,164 @@
+//! CreatePartitions: more partitions for topics that exist.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use ringmain_access::permissions::Kind;
+use ringmain_metadata::controller::{AddPartitions, Command, Decision, PARTITIONS_MAX};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::create_partitions::{
+    CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
+};
+
+use super::errors::{Refused, code_of_decision};
+use super::form::Kept;
+use super::topics::duplicates;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// From this version on clients understand that their quota is used up (KIP-599).
+const VERSION_OF_QUOTAS: i16 = 3;
+
+/// Topics that are to have more partitions, in the order of the request.
+#[derive(Debug)]
+pub(super) struct Raising {
+    topics: Vec<(String, Result<u32, Refused>)>,
+    /// It was only asked whether they could have them: nothing is decided.
+    validate_only: bool,
+}
+
+impl ShardHost {
+    pub(super) fn kafka_create_partitions(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: CreatePartitionsRequest<'_> = asked.decode()?;
+        let twice = duplicates(request.topics.iter().map(|topic| topic.name));
+        let wanted = |topic: &CreatePartitionsTopic<'_>| {
+            let wanted = if twice.contains(topic.name) {
+                Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
+            } else if !self.is_topic_permitted(asked, topic.name) {
+                Err(Refused::denied(Kind::Topic))
+            } else {
+                self.partitions_wanted(topic)
+            };
+            (topic.name.to_owned(), wanted.map_err(|refused| self.unless_known_elsewhere(refused)))
+        };
+        let validate_only = request.validate_only;
+        // One that stands there twice is answered once.
+        let mut answered = BTreeSet::new();
+        let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
+        let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };
+        let mut mutations =
+            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+        let command = |(name, wanted): &mut (String, Result<u32, _>)| {
+            let command =
+                |partitions| Command::AddPartitions(AddPartitions { name: name.clone(), partitions });
+            self.admit_topic(&mut mutations, wanted, command)
+        };
+        let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
+        let form = asked.keep(Kept::CreatePartitions(raising));
+        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+    }
+
+    fn partitions_wanted(&self, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {
+        let Some(known) = self.catalog.by_name(topic.name) else {
+            let message = "This server does not host this topic-partition.";
+            return Err(Refused::new(KafkaError::UnknownTopicOrPartition, message));
+        };
+        let wanted = u32::try_from(topic.count).unwrap_or(0);
+        if wanted == known.partitions {
+            let message = format!("Topic already has {wanted} partition(s).");
+            return Err(Refused::new(KafkaError::InvalidPartitions, message));
+        }
+        if wanted < known.partitions {
+            let message = format!(
+                "The topic {} currently has {} partition(s); {} would not be an increase.",
+                topic.name, known.partitions, topic.count
+            );
+            return Err(Refused::new(KafkaError::InvalidPartitions, message));
+        }
+        if wanted > PARTITIONS_MAX {
+            let message = format!("A topic has at most {PARTITIONS_MAX} partitions.");
+            return Err(Refused::new(KafkaError::InvalidPartitions, message));
+        }
+        if let Some(assignments) = &topic.assignments {
+            let this = self.kafka_node_id();
+            let added = (wanted - known.partitions) as usize;
+            if assignments.len() != added || assignments.iter().any(|placed| placed.broker_ids != [this]) {
+                let message = format!(
+                    "The manual assignment places {} partition(s) where {added} are added, or others than broker {this}.",
+                    assignments.len()
+                );
+                return Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
+            }
+        }
+        Ok(wanted)
+    }
+}
+
+impl Raising {
+    pub(super) fn response(&self, decisions: Vec<Decision>) -> CreatePartitionsResponse<'_> {
+        let mut decisions = decisions.into_iter();
+        let result = |(name, wanted): &'_ (String, Result<u32, Refused>)| {
+            let refused = match wanted {
+                Err(refused) => Some((refused.code, refused.message.clone())),
+                Ok(_) if self.validate_only => None,
+                Ok(_) => {
+                    let decision = decisions.next().expect("each command gets a decision");
+                    decision.err().map(|refusal| (code_of_decision(refusal.reason), refusal.message))
+                }
+            };
+            let (error_code, message) = refused.unzip();
+            CreatePartitionsTopicResult {
+                name: Cow::Owned(name.clone()),
+                error_code: error_code.unwrap_or_default(),
+                error_message: message.map(Cow::Owned),
+            }
+        };
+        CreatePartitionsResponse { results: self.topics.iter().map(result).collect(), ..Default::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    #[test]
+    fn partitions_are_only_added() {
+        let mut client = Client::new(2);
+        client.create("a", 2);
+        let mut ask = |name, count, validate_only| {
+            let topics = vec![CreatePartitionsTopic { name, count, assignments: None }];
+            let answer = client.ask(&CreatePartitionsRequest { topics, validate_only, ..Default::default() });
+            let response: CreatePartitionsResponse<'_> = answer.read();
+            let partitions = client.node.shard(1).catalog().by_name("a").unwrap().partitions;
+            (response.results[0].error_code, partitions)
+        };
+        assert_eq!(ask("a", 5, true), (KafkaError::None, 2));
+        assert_eq!(ask("a", 5, false), (KafkaError::None, 5));
+        for count in [5, 4, -1, i32::MAX] {
+            assert_eq!(ask("a", count, false), (KafkaError::InvalidPartitions, 5), "{count}");
+        }
+        assert_eq!(ask("b", 5, false), (KafkaError::UnknownTopicOrPartition, 5));
+    }
+
+    #[test]
+    fn a_topic_that_stands_twice_keeps_the_partitions_that_it_has() {
+        let mut client = Client::new(2);
+        client.create("a", 2);
+        client.create("b", 2);
+        let topic = |name, count| CreatePartitionsTopic { name, count, assignments: None };
+        let topics = vec![topic("a", 3), topic("b", 3), topic("a", 4)];
+        let answer = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
+        let response: CreatePartitionsResponse<'_> = answer.read();
+        let told = response.results.iter().map(|result| (&*result.name, result.error_code));
+        assert!(told.eq([("a", KafkaError::InvalidRequest), ("b", KafkaError::None)]));
+        assert_eq!(client.node.shard(1).catalog().by_name("a").unwrap().partitions, 2);
+    }
+}

@@ -1,0 +1,29 @@
+//! DeleteGroups: groups without members, with their offsets.
+
+use ringmain_coordinators::groups::GroupError;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequest};
+
+use super::groups::code;
+use super::several_groups::Wish;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+impl ShardHost {
+    pub(super) fn kafka_delete_groups(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DeleteGroupsRequest<'_> = asked.decode()?;
+        let groups = request.groups_names.iter().map(|&name| name.to_owned());
+        self.kafka_ask_about_groups(asked, Wish::Delete, false, groups, effects)
+    }
+}
+
+/// What became of a group.
+pub(super) fn deleted<'a>(name: &'a str, result: &Result<(), GroupError>) -> DeletableGroupResult<'a> {
+    DeletableGroupResult { group_id: name.into(), error_code: code(result) }
+}

@@ -1,0 +1,148 @@
+//! DescribeClientQuotas: quotas, as `kafka-configs --describe` asks for them.
+
+use std::collections::BTreeMap;
+
+use ringmain_access::quotas::{Entity, Name, Quotas, Rate, Subject};
+use ringmain_coordinators::groups::Allowance;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::describe_client_quotas::{
+    ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData, EntryData,
+    ValueData,
+};
+
+use super::errors::Refused;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::connection::Segment;
+use crate::host::dispatch::Flow;
+use crate::host::long_answers::LongAnswer;
+use crate::host::mail::Mail;
+
+/// Which entities are meant.
+#[derive(Debug)]
+struct Filter {
+    /// Without a name, any will do.
+    names: BTreeMap<Subject, Option<Name>>,
+    /// None that name anything else.
+    is_strict: bool,
+}
+
+/// An answer in the making.
+#[derive(Debug)]
+struct Told {
+    form: super::Form,
+    filter: Filter,
+    last: Option<Entity>,
+    entries: Vec<EntryData<'static>>,
+}
+
+impl ShardHost {
+    pub(super) fn kafka_describe_quotas(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        Ok(match Filter::of(&asked.decode()?) {
+            Ok(filter) => {
+                let form = asked.form(super::form::Kept::Nothing);
+                self.answer_in_pieces(asked.from, Told { form, filter, last: None, entries: Vec::new() })
+            }
+            Err(Refused { code, message }) => {
+                let (error_code, error_message) = (code, Some(message.into()));
+                let response =
+                    DescribeClientQuotasResponse { error_code, error_message, ..Default::default() };
+                self.respond(asked, &response)
+            }
+        })
+    }
+}
+
+impl Filter {
+    fn of(request: &DescribeClientQuotasRequest<'_>) -> Result<Self, Refused> {
+        let invalid = |problem: String| Err(Refused::new(KafkaError::InvalidRequest, problem));
+        let mut names = BTreeMap::new();
+        for &ComponentData { entity_type, match_type, r#match } in &request.components {
+            if entity_type.is_empty() {
+                return invalid("Invalid empty entity type.".to_owned());
+            }
+            let Some(subject) = Subject::of_word(entity_type) else {
+                let problem = format!("Unsupported entity type {entity_type:.100}");
+                return Err(Refused::new(KafkaError::UnsupportedVersion, problem));
+            };
+            let name = match (match_type, r#match) {
+                (0, Some(_)) | (1, None) => Some(Name::of(r#match)),
+                (2, None) => None,
+                (0, None) => {
+                    return invalid(
+                        "Request specified MATCH_TYPE_EXACT, but set match string to null.".to_owned(),
+                    );
+                }
+                (1 | 2, Some(_)) => {
+                    let kind = if match_type == 1 { "DEFAULT" } else { "SPECIFIED" };
+                    return invalid(format!(
+                        "Request specified MATCH_TYPE_{kind}, but also specified a match string."
+                    ));
+                }
+                _ => return invalid(format!("Unknown match type {match_type}")),
+            };
+            // An address is kept in one form, however it is written.
+            let kept = Entity::parse([(entity_type, r#match)]).ok();
+            let name = name.map(|name| kept.and_then(|kept| kept.name(subject).cloned()).unwrap_or(name));
+            if names.insert(subject, name).is_some() {
+                return invalid(format!(
+                    "Entity type {entity_type} cannot appear more than once in the filter."
+                ));
+            }
+        }
+        if names.contains_key(&Subject::Address) && names.len() > 1 {
+            let problem = "Invalid entity filter component combination. IP filter component should not be used with user or clientId \
+                           filter component.";
+            return invalid(problem.to_owned());
+        }
+        Ok(Self { names, is_strict: request.strict })
+    }
+
+    fn takes(&self, entity: &Entity) -> bool {
+        Subject::ALL.into_iter().all(|subject| match (self.names.get(&subject), entity.name(subject)) {
+            (Some(wanted), Some(name)) => wanted.as_ref().is_none_or(|wanted| wanted == name),
+            (Some(_), None) => false,
+            (None, name) => name.is_none() || !self.is_strict,
+        })
+    }
+}
+
+impl LongAnswer for Told {
+    fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
+        while left.is_left() {
+            left.spend(1);
+            let Some((entity, _)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
+                let entries = Some(core::mem::take(&mut self.entries));
+                return Some(
+                    self.form.encode_long(&DescribeClientQuotasResponse { entries, ..Default::default() }),
+                );
+            };
+            if self.filter.takes(entity) {
+                self.entries.push(described(entity, host.catalog.quotas()));
+            }
+            self.last = Some(entity.clone());
+        }
+        None
+    }
+
+    fn bytes(&self) -> usize {
+        self.entries.len() * size_of::<EntryData<'_>>()
+    }
+}
+
+fn described(entity: &Entity, quotas: &Quotas) -> EntryData<'static> {
+    let part = |(subject, name): (Subject, &Name)| EntityData {
+        entity_type: subject.word().into(),
+        entity_name: name.text().map(|name| name.to_owned().into()),
+    };
+    let value = |(key, rate): (&'static str, Rate)| ValueData { key: key.into(), value: rate.get() };
+    EntryData {
+        entity: entity.parts().map(part).collect(),
+        values: quotas.values(entity).map(value).collect(),
+    }
+}

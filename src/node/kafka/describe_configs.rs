@@ -1,0 +1,262 @@
+//! DescribeConfigs: the settings of topics, of consumer groups and of this broker.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::vec;
+
+use ringmain_access::permissions;
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::controller::replicas_by_default;
+use ringmain_metadata::group_settings::GROUP_SETTINGS;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
+};
+use ringmain_wire::kafka::{Api, Elements, ErrorCode as KafkaError, Written};
+
+use super::brokers::Broker;
+use super::errors::Refused;
+use super::long_lists::LongList;
+use super::needs::Needs;
+use super::settings_told::{self, DescribedSetting, Kind};
+use super::{Asked, Closing, REQUEST_BYTES_MAX, throttles};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::permissions::internal_topics::shows_setting;
+use crate::host::requester::Requester;
+
+/// What has settings, in Kafka's numbers.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+pub(super) const GROUP: i8 = 32;
+
+/// What permissions have for something with settings: those of brokers are the cluster's.
+pub(super) fn thing_of(kind: i8, name: &str) -> permissions::Resource<'_> {
+    match kind {
+        TOPIC => permissions::Resource::topic(name),
+        GROUP => permissions::Resource::group(name),
+        _ => permissions::Resource::CLUSTER,
+    }
+}
+
+/// Settings that are told in the time of a step.
+const SETTINGS_A_STEP: usize = 4;
+
+/// What the settings are wanted of.
+#[derive(Debug)]
+struct Resource {
+    kind: i8,
+    name: String,
+    /// `None`: all.
+    keys: Option<BTreeSet<String>>,
+}
+
+impl Resource {
+    fn of(resource: &DescribeConfigsResource<'_>) -> Self {
+        // No key at all stands for all of them.
+        let keys = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
+        let keys = keys.map(|keys| keys.iter().map(|&key| key.to_owned()).collect());
+        Self { kind: resource.resource_type, name: resource.resource_name.to_owned(), keys }
+    }
+}
+
+/// What is left to be told of them.
+#[derive(Debug)]
+struct Told {
+    from: Requester,
+    left: vec::IntoIter<Resource>,
+    needs: Needs,
+    /// One that stands there twice is answered once: an answer is far longer than the question.
+    answered: BTreeSet<(i8, String)>,
+    synonyms: bool,
+    documentation: bool,
+}
+
+impl LongList for Told {
+    type Answer<'a> = DescribeConfigsResponse<'a>;
+
+    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+        let answered = &mut self.answered;
+        let Some(resource) =
+            self.left.find(|resource| answered.insert((resource.kind, resource.name.clone())))
+        else {
+            return false;
+        };
+        let thing = thing_of(resource.kind, &resource.name);
+        let may = host.has_needed(self.needs, &self.from, &Api::DescribeConfigs, thing);
+        let told_settings = if may {
+            host.told_settings(&self.from, &resource)
+        } else {
+            let refused = Refused::denied(thing.kind);
+            Err((refused.code, refused.message))
+        };
+        let (settings, error_code, error_message) = match told_settings {
+            Ok(settings) => (settings, KafkaError::None, None),
+            Err((code, message)) => (Vec::new(), code, Some(Cow::Owned(message))),
+        };
+        left.spend(1 + settings.len() / SETTINGS_A_STEP);
+        let is_wanted = |setting: &DescribedSetting<'_>| {
+            resource.keys.as_ref().is_none_or(|keys| keys.contains(&*setting.key))
+        };
+        let settings = settings.into_iter().filter(is_wanted);
+        told.push(&DescribeConfigsResult {
+            error_code,
+            error_message,
+            resource_type: resource.kind,
+            resource_name: resource.name.as_str().into(),
+            configs: settings.map(|setting| setting.described(self.synonyms, self.documentation)).collect(),
+        });
+        true
+    }
+
+    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> DescribeConfigsResponse<'a> {
+        DescribeConfigsResponse { results: Elements::Written(told), ..Default::default() }
+    }
+}
+
+impl ShardHost {
+    pub(super) fn kafka_describe_configs(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DescribeConfigsRequest<'_> = asked.decode()?;
+        let resources: Vec<Resource> = request.resources.iter().map(Resource::of).collect();
+        let told = Told {
+            from: asked.from.clone(),
+            needs: asked.needs,
+            left: resources.into_iter(),
+            answered: BTreeSet::new(),
+            synonyms: request.include_synonyms,
+            documentation: request.include_documentation,
+        };
+        Ok(self.respond_with_list(asked, told))
+    }
+
+    fn told_settings(
+        &self,
+        from: &Requester,
+        resource: &Resource,
+    ) -> Result<Vec<DescribedSetting<'_>>, (KafkaError, String)> {
+        let name = resource.name.as_str();
+        match resource.kind {
+            TOPIC => match self.topic_named(name) {
+                Some(topic) => {
+                    let mut settings = settings_told::of_topic(&topic.configs);
+                    settings.retain(|setting| shows_setting(self.judge(), from, name, &setting.key));
+                    Ok(settings)
+                }
+                None => match self.refuse_to_judge() {
+                    Some(refusal) => Err((KafkaError::LeaderNotAvailable, refusal.message)),
+                    None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
+                },
+            },
+            // The defaults of the whole cluster.
+            BROKER if name.is_empty() => Ok(throttles::told(&self.catalog, None).collect()),
+            GROUP if name.is_empty() => {
+                Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
+            }
+            GROUP => {
+                let told = GROUP_SETTINGS.iter().map(|setting| {
+                    let set = self.catalog.group_setting(name, setting);
+                    settings_told::of_group(setting, set, self.groups.settings())
+                });
+                Ok(told.collect())
+            }
+            BROKER if name == self.kafka_node_id().to_string() => {
+                let throttles = throttles::told(&self.catalog, Some(self.identity.node));
+                Ok(settings_told::of_broker(self.started_with(from)).into_iter().chain(throttles).collect())
+            }
+            BROKER => {
+                let this = self.kafka_node_id();
+                let message =
+                    format!("Unexpected broker id, expected {this} or empty string, but received {name}");
+                Err((KafkaError::InvalidRequest, message))
+            }
+            kind => Err((KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
+        }
+    }
+
+    fn started_with(&self, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
+        let node = self.kafka_node_id().to_string();
+        let Broker { host, port, rack, .. } = self.this_broker(from);
+        let listener = format!("PLAINTEXT://{host}:{port}");
+        let replicas = replicas_by_default(&self.catalog);
+        let mut settings = vec![
+            ("advertised.listeners", Kind::List, listener.into()),
+            ("auto.create.topics.enable", Kind::Boolean, self.kafka.auto_create_topics.to_string().into()),
+            ("broker.id", Kind::Int, node.clone().into()),
+            ("default.replication.factor", Kind::Int, replicas.to_string().into()),
+            ("delete.topic.enable", Kind::Boolean, "true".into()),
+            (
+                "log.cleaner.backoff.ms",
+                Kind::Long,
+                self.store.compaction_every().as_millis().to_string().into(),
+            ),
+            ("node.id", Kind::Int, node.into()),
+            ("num.partitions", Kind::Int, self.kafka.partitions.to_string().into()),
+            ("process.roles", Kind::List, "broker,controller".into()),
+            // By this programs tell which broker it is: all else is as Kafka has it.
+            ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
+            ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
+            (
+                "transaction.max.timeout.ms",
+                Kind::Int,
+                self.transactions.timeout_max.as_millis().to_string().into(),
+            ),
+        ];
+        settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));
+        settings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    fn resource<'a>(
+        resource_type: i8,
+        resource_name: &'a str,
+        configuration_keys: Option<Vec<&'a str>>,
+    ) -> DescribeConfigsResource<'a> {
+        DescribeConfigsResource { resource_type, resource_name, configuration_keys }
+    }
+
+    #[test]
+    fn the_largest_request_is_told_as_it_is() {
+        let mut client = Client::new(1);
+        let resources = vec![resource(BROKER, "1", Some(vec!["socket.request.max.bytes"]))];
+        let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = answer.read();
+        assert_eq!(response.results[0].configs[0].value.as_deref(), Some("104857600"));
+    }
+
+    #[test]
+    fn each_resource_is_told_once_with_the_settings_that_are_wanted() {
+        let mut client = Client::new(2);
+        client.create("orders", 1);
+        let resources = vec![
+            resource(TOPIC, "orders", Some(vec!["retention.ms", "moon.phase"])),
+            resource(TOPIC, "orders", None),
+            resource(TOPIC, "none", None),
+            resource(BROKER, "1", Some(Vec::new())),
+            resource(BROKER, "2", None),
+            resource(77, "", None),
+            resource(GROUP, "billing", None),
+        ];
+        let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = answer.read();
+        let told = response.results.iter().map(|result| (result.error_code, result.configs.len().min(2)));
+        let expected = [
+            (KafkaError::None, 1),
+            (KafkaError::UnknownTopicOrPartition, 0),
+            (KafkaError::None, 2),
+            (KafkaError::InvalidRequest, 0),
+            (KafkaError::InvalidRequest, 0),
+            (KafkaError::None, 2),
+        ];
+        assert_eq!(told.collect::<Vec<_>>(), expected);
+    }
+}

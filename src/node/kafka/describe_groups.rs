@@ -1,0 +1,91 @@
+//! DescribeGroups: groups with their members.
+
+use ringmain_coordinators::groups::{GroupDescription, GroupError, GroupState, MemberDescription};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::describe_groups::{DescribeGroupsRequest, DescribedGroup, DescribedGroupMember};
+
+use super::groups::code_of;
+use super::several_groups::Wish;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// From here on a group that is not there is an error; before, it is one without members.
+const VERSION_OF_NO_GROUP: i16 = 6;
+
+impl ShardHost {
+    pub(super) fn kafka_describe_groups(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DescribeGroupsRequest<'_> = asked.decode()?;
+        let groups = request.groups.iter().map(|&group| group.to_owned());
+        self.kafka_ask_about_groups(
+            asked,
+            Wish::Describe,
+            request.include_authorized_operations,
+            groups,
+            effects,
+        )
+    }
+}
+
+/// What is told of a group, and what the client may do with it where it is told of.
+pub(super) fn described<'a>(
+    version: i16,
+    name: &'a str,
+    described: Result<&'a GroupDescription, &GroupError>,
+    operations: impl FnOnce() -> i32,
+) -> DescribedGroup<'a> {
+    let described = match described {
+        Ok(description) => DescribedGroup {
+            group_state: state(description.state).name().into(),
+            protocol_type: description.protocol_type.as_deref().unwrap_or_default().into(),
+            protocol_data: description.protocol.as_deref().unwrap_or_default().into(),
+            members: description.members.iter().map(member).collect(),
+            ..Default::default()
+        },
+        Err(error) => refused(version, name, error),
+    };
+    let is_told = described.error_code == KafkaError::None;
+    let authorized_operations = if is_told { operations() } else { i32::MIN };
+    DescribedGroup { group_id: name.into(), authorized_operations, ..described }
+}
+
+/// As clients know it who ask here: they know the classic protocol only.
+fn state(state: GroupState) -> GroupState {
+    match state {
+        GroupState::Assigning => GroupState::PreparingRebalance,
+        GroupState::Reconciling => GroupState::CompletingRebalance,
+        state => state,
+    }
+}
+
+fn refused(version: i16, name: &str, error: &GroupError) -> DescribedGroup<'static> {
+    let is_gone = *error == GroupError::UnknownGroup;
+    DescribedGroup {
+        error_code: if is_gone && version < VERSION_OF_NO_GROUP { KafkaError::None } else { code_of(error) },
+        // In Kafka's words, which its tools print.
+        error_message: match error {
+            GroupError::UnknownGroup => Some(format!("Group {name} not found.").into()),
+            GroupError::NotPermitted => None,
+            error => Some(error.to_string().into()),
+        },
+        group_state: if is_gone { "Dead" } else { "" }.into(),
+        ..Default::default()
+    }
+}
+
+fn member(member: &MemberDescription) -> DescribedGroupMember<'_> {
+    DescribedGroupMember {
+        member_id: (&*member.id).into(),
+        group_instance_id: member.instance.as_deref().map(Into::into),
+        client_id: member.client_id.as_str().into(),
+        client_host: member.client_host.as_str().into(),
+        member_metadata: &member.metadata,
+        member_assignment: &member.assignment,
+    }
+}

@@ -1,0 +1,210 @@
+//! DescribeTopicPartitions: topics by name, as many partitions at a time as the client wants.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::walk::TopicWalk;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::kafka::describe_topic_partitions::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+    DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic, NextCursor,
+};
+use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
+
+use super::brokers::Brokers;
+use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::topics::{DENIED, NO_TOPIC};
+use super::{Asked, Closing};
+use crate::cluster::knowledge::Knowledge;
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::requester::Requester;
+
+/// Most partitions of one answer (`max.request.partition.size.limit`).
+const PARTITIONS_MAX: u32 = 2_000;
+
+impl ShardHost {
+    pub(super) fn kafka_describe_topic_partitions(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DescribeTopicPartitionsRequest<'_> = asked.decode()?;
+        let is_for_all = request.topics.is_empty();
+        if is_for_all && self.must_wait_for_topics(asked.now.mono, asked.from.connection) {
+            return Ok(Flow::Wait);
+        }
+        let (first_name, first_partition) = match &request.cursor {
+            Some(cursor) => (cursor.topic_name, u32::try_from(cursor.partition_index).unwrap_or(0)),
+            None => ("", 0),
+        };
+        let names = request.topics.iter().map(|topic| topic.name).filter(|&name| name >= first_name);
+        let names: Option<BTreeSet<String>> = (!is_for_all).then(|| names.map(str::to_owned).collect());
+        let denied =
+            names.iter().flatten().filter(|name| !self.is_topic_permitted(asked, name)).cloned().collect();
+        let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
+        let told = Told {
+            from: asked.from.clone(),
+            names,
+            denied,
+            first: (first_name.to_owned(), first_partition),
+            walk: TopicWalk::from(first_name.to_owned()),
+            partitions_left: partitions_left.clamp(1, PARTITIONS_MAX),
+            next: None,
+            brokers: self.brokers(asked.from),
+        };
+        Ok(self.respond_with_list(asked, told))
+    }
+
+    fn described_partition(
+        &self,
+        topic: &Topic,
+        id: PartitionId,
+        brokers: &Brokers,
+    ) -> DescribeTopicPartitionsResponsePartition {
+        let place = self.place_of(topic, id, brokers);
+        DescribeTopicPartitionsResponsePartition {
+            error_code: place.error(),
+            partition_index: id.index.get().cast_signed(),
+            leader_id: place.leader_id,
+            leader_epoch: place.leader_epoch,
+            replica_nodes: place.replicas,
+            isr_nodes: place.live,
+            offline_replicas: place.offline,
+            eligible_leader_replicas: Some(Vec::new()),
+            last_known_elr: Some(Vec::new()),
+        }
+    }
+}
+
+/// What is left to be told.
+#[derive(Debug)]
+struct Told {
+    from: Requester,
+    /// `None`: all topics.
+    names: Option<BTreeSet<String>>,
+    /// Of these the client may not know.
+    denied: BTreeSet<String>,
+    /// Where this page begins: at a partition of that topic.
+    first: (String, u32),
+    /// Through all topics, where all are wanted.
+    walk: TopicWalk,
+    partitions_left: u32,
+    /// Where the next page begins.
+    next: Option<(String, u32)>,
+    brokers: Brokers,
+}
+
+impl LongList for Told {
+    type Answer<'a> = DescribeTopicPartitionsResponse<'a>;
+
+    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+        let name = match &mut self.names {
+            _ if self.next.is_some() => None,
+            Some(names) => names.pop_first(),
+            None => self.walk.next(&host.catalog).map(|topic| topic.name.clone()),
+        };
+        let Some(name) = name else { return false };
+        left.spend(1);
+        let sight = host.sight(&self.from);
+        if self.names.is_none() && !sight.shows_topic(&name) {
+            return true;
+        }
+        if self.denied.contains(&name) {
+            let name = Some(Cow::Owned(name));
+            told.push(&DescribeTopicPartitionsResponseTopic {
+                error_code: DENIED,
+                name,
+                ..Default::default()
+            });
+            return true;
+        }
+        let topic_authorized_operations = sight.operations(Resource::topic(&name));
+        let Some(topic) = host.topic_named(&name) else {
+            told.push(&DescribeTopicPartitionsResponseTopic {
+                error_code: host.missing_topic(&name, None),
+                name: Some(Cow::Owned(name)),
+                topic_authorized_operations,
+                ..Default::default()
+            });
+            return true;
+        };
+        let first = if name == self.first.0 { self.first.1.min(topic.partitions) } else { 0 };
+        let count = (topic.partitions - first).min(self.partitions_left);
+        if count > 0 || first == 0 && self.partitions_left > 0 {
+            left.spend(count as usize / PARTITIONS_A_STEP);
+            let described = topic.partition_ids().skip(first as usize).take(count as usize);
+            let is_recent = host.knowledge() == Knowledge::Recent;
+            told.push(&DescribeTopicPartitionsResponseTopic {
+                error_code: KafkaError::None,
+                name: Some(Cow::Borrowed(&topic.name)),
+                topic_id: if is_recent { topic.id } else { NO_TOPIC },
+                is_internal: topic.is_internal(),
+                partitions: described.map(|id| host.described_partition(topic, id, &self.brokers)).collect(),
+                topic_authorized_operations,
+            });
+        }
+        self.partitions_left -= count;
+        if first + count < topic.partitions {
+            self.next = Some((name, first + count));
+        }
+        true
+    }
+
+    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> DescribeTopicPartitionsResponse<'a> {
+        let cursor = |(name, index): (String, u32)| NextCursor {
+            topic_name: Cow::Owned(name),
+            partition_index: index.cast_signed(),
+        };
+        let next_cursor = self.next.clone().map(cursor);
+        DescribeTopicPartitionsResponse { topics: Elements::Written(told), next_cursor, ..Default::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::kafka::describe_topic_partitions::{Cursor, TopicRequest};
+
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    #[test]
+    fn topics_come_in_pages_of_so_many_partitions() {
+        let mut client = Client::new(2);
+        for (name, partitions) in [("a", 3), ("b", 2), ("c", 4)] {
+            client.create(name, partitions);
+        }
+        let (mut cursor, mut pages) = (None::<(String, i32)>, Vec::new());
+        loop {
+            let from =
+                cursor.as_ref().map(|(name, index)| Cursor { topic_name: name, partition_index: *index });
+            let request = DescribeTopicPartitionsRequest {
+                topics: Vec::new(),
+                response_partition_limit: 4,
+                cursor: from,
+            };
+            let answer = client.ask(&request);
+            let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+            let page = response.topics.iter().map(|topic| {
+                let indexes = topic.partitions.iter().map(|partition| partition.partition_index.to_string());
+                format!("{}{}", topic.name.as_deref().unwrap(), indexes.collect::<String>())
+            });
+            pages.push(page.collect::<Vec<_>>());
+            match response.next_cursor {
+                Some(next) => cursor = Some((next.topic_name.into_owned(), next.partition_index)),
+                None => break,
+            }
+        }
+        assert_eq!(pages, [vec!["a012", "b0"], vec!["b1", "c012"], vec!["c3"]]);
+        let wanted =
+            DescribeTopicPartitionsRequest { topics: vec![TopicRequest { name: "x" }], ..Default::default() };
+        let answer = client.ask(&wanted);
+        let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+        assert_eq!(response.topics[0].error_code, KafkaError::UnknownTopicOrPartition);
+    }
+}

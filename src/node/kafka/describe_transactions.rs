@@ -1,0 +1,71 @@
+//! DescribeTransactions: transactional ids that this node coordinates.
+
+use std::collections::BTreeSet;
+
+use ringmain_access::permissions::Resource;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
+};
+use ringmain_wire::native::transactions::{TransactionDescription, TransactionTopic};
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+
+use super::form::Kept;
+use super::transactions::{ID_DENIED, code_of};
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::transactions::Reach;
+
+impl ShardHost {
+    pub(super) fn kafka_describe_transactions(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DescribeTransactionsRequest<'_> = asked.decode()?;
+        // One that stands there twice is answered once: an answer may be far longer than the question.
+        let mut answered = BTreeSet::new();
+        let ids = request.transactional_ids.into_iter().filter(|id| answered.insert(*id));
+        let (mut kept, mut questions) = (Vec::new(), Vec::new());
+        for id in ids {
+            kept.push(id.to_owned());
+            questions.push(if self.is_permitted(asked, Resource::transactional_id(id)) {
+                self.address(Reach::Node, id, Wish::Describe)
+            } else {
+                Err(Answer::Described(Vec::new()))
+            });
+        }
+        Ok(self.ask_transactions(asked.from, asked.keep(Kept::DescribeTransactions(kept)), questions, None))
+    }
+}
+
+/// Of an id that the client may not know of, nothing is described.
+pub(super) fn response(ids: &[String], answers: Vec<Answer>) -> DescribeTransactionsResponse<'_> {
+    let told = ids.iter().zip(answers).map(|(id, answer)| {
+        let state = match answer {
+            Answer::Described(mut one) => one.pop().map(described).ok_or(ID_DENIED),
+            answer => Err(code_of(&answer, true)),
+        };
+        let state = state.unwrap_or_else(|error_code| TransactionState { error_code, ..Default::default() });
+        TransactionState { transactional_id: id.into(), ..state }
+    });
+    DescribeTransactionsResponse { transaction_states: told.collect(), ..Default::default() }
+}
+
+fn described<'a>(told: TransactionDescription) -> TransactionState<'a> {
+    let topic = |topic: TransactionTopic| TopicData {
+        topic: topic.name.into(),
+        partitions: topic.partitions.iter().map(|index| index.get().cast_signed()).collect(),
+    };
+    TransactionState {
+        transaction_state: told.state.into(),
+        transaction_timeout_ms: told.timeout_ms.cast_signed(),
+        transaction_start_time_ms: told.started.get(),
+        producer_id: told.holder.producer.get(),
+        producer_epoch: told.holder.epoch.get(),
+        topics: told.topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,36 @@
+//! How large the disk of the data is, and how much of it is free: logic asks no disk, so the node tells it now and then.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::messages::Counter;
+
+/// Both in bytes, shared by all shards of a node.
+#[derive(Clone, Debug, Default)]
+pub struct DiskRoom(Arc<[AtomicU64; 2]>);
+
+impl DiskRoom {
+    /// It is so large, and so much is free.
+    pub fn tell(&self, total_bytes: u64, free_bytes: u64) {
+        let [total, free] = &*self.0;
+        total.store(total_bytes, Ordering::Relaxed);
+        free.store(free_bytes, Ordering::Relaxed);
+    }
+
+    /// The same among the numbers of the first shard, so that a sum over all shards is right; none where nobody has looked yet.
+    pub(crate) fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
+        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        let is_told = shard == ShardId(0) && total > 0;
+        let counters =
+            [("disk_bytes", total), ("disk_free_bytes", free)].into_iter().filter(move |_| is_told);
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+
+    /// The same as Kafka tells it: -1 where nobody has looked yet.
+    pub(super) fn told(&self) -> (i64, i64) {
+        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
+        if total == 0 { (-1, -1) } else { (bytes(total), bytes(free)) }
+    }
+}

@@ -1,0 +1,228 @@
+//! ElectLeaders: the first copies of partitions are to lead now. They do so by themselves once they have kept up for some seconds.
+
+use core::time::Duration;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use ringmain_access::audit::Description;
+use ringmain_access::permissions::Kind;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, PartitionIndex};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::elect_leaders::{
+    ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
+};
+
+use super::errors::Refused;
+use super::form::{Form, Kept};
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::audit::{Outcome, PendingChange};
+use crate::host::connection::AnswerKey;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// The first copy is to lead; the other kind of election would take one that lacks records.
+const PREFERRED: i8 = 0;
+/// A copy that can lead does within this time.
+const ELECTED_WITHIN: Duration = Duration::from_secs(3);
+
+/// A client that waits until others lead.
+#[derive(Debug)]
+pub(crate) struct Electing {
+    key: AnswerKey,
+    form: Form,
+    outcomes: Outcomes,
+    change: PendingChange,
+    until: Mono,
+}
+
+/// By topic: each partition that is to get another leader, or what is said of it.
+type Outcomes = BTreeMap<String, Vec<(i32, Result<PartitionId, Refused>)>>;
+
+fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
+    outcomes.values().flatten().filter_map(|(_, outcome)| outcome.as_ref().ok().copied())
+}
+
+/// Who may not do that hears so of each partition: version 0 has no other place for it.
+pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: ElectLeadersRequest<'_> = asked.decode()?;
+    let Refused { code, message } = Refused::denied(Kind::Cluster);
+    let refused = |&partition_id: &i32| PartitionResult {
+        partition_id,
+        error_code: code,
+        error_message: Some(Cow::Borrowed(&message)),
+    };
+    let topics = request.topic_partitions.iter().flatten();
+    let results = topics.map(|topic| ReplicaElectionResult {
+        topic: topic.topic.into(),
+        partition_result: topic.partitions.iter().map(refused).collect(),
+    });
+    let replica_election_results = results.collect();
+    let response = ElectLeadersResponse { error_code: code, replica_election_results, ..Default::default() };
+    Ok(host.respond(asked, &response))
+}
+
+impl ShardHost {
+    pub(super) fn kafka_elect_leaders(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: ElectLeadersRequest<'_> = asked.decode()?;
+        let election = |topic: &str, index| (index, self.election(topic, index, request.election_type));
+        let mut outcomes = Outcomes::new();
+        match &request.topic_partitions {
+            Some(topics) => {
+                for topic in topics {
+                    let asked = topic.partitions.iter().map(|&index| election(topic.topic, index));
+                    outcomes.entry(topic.topic.to_owned()).or_default().extend(asked);
+                }
+            }
+            // Of all partitions only those are told for which something was to be done.
+            None => {
+                for topic in self.catalog.topics() {
+                    let mut all: Vec<_> = (0..topic.partitions.cast_signed())
+                        .map(|index| election(&topic.name, index))
+                        .collect();
+                    all.retain(|(_, outcome)| {
+                        !outcome.as_ref().is_err_and(|refused| refused.code == KafkaError::ElectionNotNeeded)
+                    });
+                    if !all.is_empty() {
+                        outcomes.insert(topic.name.clone(), all);
+                    }
+                }
+            }
+        }
+        let partitions: Vec<PartitionId> = awaited(&outcomes).collect();
+        if partitions.is_empty() {
+            return Ok(self.respond(asked, &self.elected(outcomes)));
+        }
+        let Some(connection) = self.connections.get_mut(&asked.from.connection) else {
+            return Ok(Flow::Next);
+        };
+        let (key, form) = (connection.reserve_answer(), asked.form(Kept::Nothing));
+        let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+        let change = PendingChange::begin(self, asked.from, || {
+            let names = partitions.iter().map(|&id| self.catalog.name_of(id));
+            Some(Description::list("preferred leaders elected".to_owned(), names))
+        });
+        self.growth.electing.push(Electing {
+            key,
+            form,
+            outcomes,
+            change,
+            until: asked.now.mono + timeout.min(ELECTED_WITHIN),
+        });
+        self.ask_to_give_way(&partitions);
+        Ok(Flow::Next)
+    }
+
+    /// Answers who has waited, when the others lead or time is up.
+    pub(crate) fn poll_electing(&mut self, now: Mono) {
+        for electing in core::mem::take(&mut self.growth.electing) {
+            let is_waiting = awaited(&electing.outcomes).any(|id| !self.is_led_by_first(id));
+            if is_waiting && now < electing.until && self.life.is_serving() {
+                self.growth.electing.push(electing);
+            } else {
+                // A leader that has not handed over yet may still do so.
+                let outcome = |id| if self.is_led_by_first(id) { Outcome::Done } else { Outcome::Unknown };
+                let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
+                self.audit.finish_each(electing.change, elected);
+                let bytes = electing.form.encode(&self.elected(electing.outcomes));
+                self.answer_own(electing.key, bytes);
+            }
+        }
+    }
+
+    fn is_led_by_first(&self, id: PartitionId) -> bool {
+        let first = self.catalog.target(id).first().copied().unwrap_or(self.identity.node);
+        self.known_leader(id).0 == Some(first)
+    }
+
+    fn election(&self, topic: &str, partition_id: i32, kind: i8) -> Result<PartitionId, Refused> {
+        let known = self.catalog.by_name(topic);
+        let id = known.map(|topic| PartitionId::new(topic.id, PartitionIndex(partition_id.cast_unsigned())));
+        let Some(id) = id.filter(|&id| self.catalog.topic_of(id).is_some()) else {
+            // Without the name: it can have 32 KiB, and stand in front of 100,000 partitions.
+            let message = "This server does not host this topic-partition.";
+            return Err(
+                self.unless_known_elsewhere(Refused::new(KafkaError::UnknownTopicOrPartition, message))
+            );
+        };
+        if self.is_led_by_first(id) || kind != PREFERRED && self.known_leader(id).0.is_some() {
+            return Err(Refused::new(
+                KafkaError::ElectionNotNeeded,
+                "Leader election not needed for topic partition.",
+            ));
+        }
+        if kind != PREFERRED {
+            let message =
+                "A partition goes on without most of its copies only with `ringmain cluster recover`.";
+            return Err(Refused::new(KafkaError::EligibleLeadersNotAvailable, message));
+        }
+        Ok(id)
+    }
+
+    fn elected(&self, outcomes: Outcomes) -> ElectLeadersResponse<'static> {
+        let partition = |(partition_id, outcome): (i32, Result<PartitionId, Refused>)| {
+            let refused = match outcome {
+                Ok(id) if self.is_led_by_first(id) => None,
+                Ok(_) => Some(Refused::new(
+                    KafkaError::PreferredLeaderNotAvailable,
+                    "The preferred leader was not available.",
+                )),
+                Err(refused) => Some(refused),
+            };
+            let (code, error_message) =
+                refused.map(|Refused { code, message }| (code, Cow::Owned(message))).unzip();
+            PartitionResult { partition_id, error_code: code.unwrap_or_default(), error_message }
+        };
+        let topic = |(topic, partitions): (String, Vec<_>)| ReplicaElectionResult {
+            topic: Cow::Owned(topic),
+            partition_result: partitions.into_iter().map(partition).collect(),
+        };
+        ElectLeadersResponse {
+            replica_election_results: outcomes.into_iter().map(topic).collect(),
+            ..Default::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::kafka::elect_leaders::TopicPartitions;
+
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    #[test]
+    fn a_broker_alone_leads_everything_already() {
+        let mut client = Client::new(2);
+        client.create("orders", 2);
+        let mut ask = |topic_partitions| {
+            let answer = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
+            let response: ElectLeadersResponse<'_> = answer.read();
+            let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+            results.map(|part| (part.partition_id, part.error_code)).collect::<Vec<_>>()
+        };
+        let wanted = vec![TopicPartitions { topic: "orders", partitions: vec![1, 2] }];
+        let expected = [(1, KafkaError::ElectionNotNeeded), (2, KafkaError::UnknownTopicOrPartition)];
+        assert_eq!(ask(Some(wanted)), expected);
+        assert_eq!(ask(None), []);
+    }
+
+    #[test]
+    fn a_long_name_is_not_repeated_for_each_of_its_partitions() {
+        let mut client = Client::new(1);
+        let name = "a".repeat(30_000);
+        let topic = TopicPartitions { topic: &name, partitions: vec![0; 100] };
+        let request = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
+        let answer = client.ask(&request);
+        let response: ElectLeadersResponse<'_> = answer.read();
+        let results = response.replica_election_results[0].partition_result.iter();
+        let told = results.filter_map(|part| part.error_message.as_deref());
+        assert!(told.map(str::len).sum::<usize>() < name.len());
+    }
+}

@@ -1,0 +1,212 @@
+//! What an answer repeats of its request.
+
+use bytes::Bytes;
+use ringmain_coordinators::groups::Leaving;
+use ringmain_metadata::controller::{Decision, Refusal};
+use ringmain_wire::ids::ProducerId;
+use ringmain_wire::kafka::Response;
+use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
+use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
+
+use super::alter_partition_reassignments::Reassigning;
+use super::brokers::Brokers;
+use super::create_partitions::Raising;
+use super::create_topics::Creating;
+use super::delete_topics::Deleting;
+use super::groups::Named;
+use super::list_groups::Filter;
+use super::settings_changed::Changing;
+use super::several_groups::SeveralGroups;
+use super::topics::Topics;
+use super::{
+    Asked, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
+    list_transactions, metadata_told, users, write_txn_markers,
+};
+use crate::data::list_offsets::Listed;
+use crate::data::partition_tasks::TaskResult;
+use crate::data::{FetchedPart, ProducedPart};
+use crate::host::ShardHost;
+use crate::host::connection::{AnswerKey, Segment};
+use crate::host::stats::ShardReports;
+
+/// How a Kafka client has asked, as far as its answer depends on that.
+#[derive(Debug)]
+pub(crate) struct Form {
+    pub(super) version: i16,
+    pub(super) correlation_id: i32,
+    pub(super) kept: Kept,
+}
+
+/// What is kept of a request, by what was asked.
+#[derive(Debug)]
+pub(super) enum Kept {
+    Produce(Topics),
+    Fetch {
+        topics: Topics,
+        /// The client wants to know of aborted transactions.
+        committed_only: bool,
+    },
+    ListOffsets(Topics),
+    EpochEnds(Topics),
+    ProducerId,
+    /// Topics that the client wants to know of are created first.
+    Metadata(Box<metadata_told::Wanted>),
+    CreateTopics(Creating),
+    DeleteTopics(Deleting),
+    CreatePartitions(Raising),
+    AlterConfigs(Changing),
+    IncrementalAlterConfigs(Changing),
+    Reassign(Reassigning),
+    AlterUsers(users::Changing),
+    AlterQuotas(alter_client_quotas::Changing),
+    CreateAcls(acls::Creating),
+    DeleteAcls(acls::Deleting),
+    /// A password is checked; the answer goes out as it is, or in a response.
+    Login {
+        is_bare: bool,
+    },
+    DeleteRecords(Topics),
+    DescribeProducers(Topics),
+    LogDirs(describe_log_dirs::Wanted),
+    /// The brokers, as that client reaches them.
+    Quorum(Brokers),
+    /// A member asks for itself.
+    Member,
+    LeaveGroup(Vec<Leaving>),
+    OffsetCommit(Named),
+    OffsetDelete(Named),
+    /// The partitions asked for, for clients that hear of an error only there.
+    OffsetFetch {
+        named: Named,
+        /// The client has said which topics it wants to know of.
+        names_topics: bool,
+    },
+    ListGroups(Filter),
+    SeveralGroups(Box<SeveralGroups>),
+    AddPartitions(Topics),
+    AddOffsets,
+    EndTxn,
+    TxnOffsetCommit(Named),
+    Markers(write_txn_markers::Markers),
+    DescribeTransactions(Vec<String>),
+    ListTransactions(Box<list_transactions::Filter>),
+    /// Taken out, to be told.
+    Nothing,
+}
+
+impl Asked<'_> {
+    /// The form of the answer, with what that needs.
+    pub(super) fn keep(&self, kept: Kept) -> crate::host::reply::Form {
+        crate::host::reply::Form::Kafka(self.form(kept))
+    }
+
+    pub(super) fn form(&self, kept: Kept) -> Form {
+        Form { version: self.header.version, correlation_id: self.header.correlation_id, kept }
+    }
+}
+
+impl Form {
+    pub(super) fn encode<'a, T: Response<'a>>(&self, response: &T) -> Bytes {
+        response.encode(self.correlation_id, self.version).into_bytes()
+    }
+
+    /// The same for one with a long array, which is sent from where it is.
+    pub(super) fn encode_long<'a, T: Response<'a>>(&self, response: &T) -> Vec<Segment> {
+        let pieces = response.encode(self.correlation_id, self.version).into_pieces();
+        pieces.into_iter().map(Segment::made).collect()
+    }
+
+    /// Takes out what was kept of the request.
+    pub(super) fn take_kept(&mut self) -> Kept {
+        core::mem::replace(&mut self.kept, Kept::Nothing)
+    }
+
+    pub(crate) fn produced(self, parts: Vec<ProducedPart>, throttle_time_ms: i32) -> Bytes {
+        let Kept::Produce(topics) = &self.kept else { unreachable!("batches are settled for a produce") };
+        self.encode(&topics.produced(parts, throttle_time_ms))
+    }
+
+    pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
+        let Kept::Fetch { topics, committed_only } = &self.kept else {
+            unreachable!("partitions are read for a fetch")
+        };
+        let (parts, records): (Vec<FetchedPart>, Vec<Vec<Segment>>) = parts.into_iter().unzip();
+        let response = topics.fetched(&parts, *committed_only);
+        let piece = |bytes| Segment { bytes, owner: None, times: None };
+        response.encode(self.correlation_id, self.version).weave(records, piece)
+    }
+
+    pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {
+        match &self.kept {
+            Kept::ListOffsets(topics) => self.encode(&topics.listed(&parts)),
+            Kept::EpochEnds(topics) => self.encode(&topics.epoch_ends(&parts)),
+            kept => unreachable!("offsets are not looked for by {kept:?}"),
+        }
+    }
+
+    pub(crate) fn tasks(self, results: Vec<TaskResult>) -> Bytes {
+        match &self.kept {
+            Kept::DeleteRecords(topics) => self.encode(&topics.deleted(results)),
+            Kept::DescribeProducers(topics) => self.encode(&topics.producers(results)),
+            kept => unreachable!("partitions have nothing to do for {kept:?}"),
+        }
+    }
+
+    pub(crate) fn producer(self, producer: Result<ProducerId, &Refusal>) -> Bytes {
+        self.encode(&super::init_producer_id::response(producer))
+    }
+}
+
+impl ShardHost {
+    /// Shards have told of themselves what a request asked for.
+    pub(crate) fn answer_kafka_reports(&mut self, key: AnswerKey, mut form: Form, reports: ShardReports) {
+        match form.take_kept() {
+            Kept::LogDirs(wanted) => {
+                self.answer_sizes(key, (form.version, form.correlation_id), wanted, reports.sizes);
+            }
+            Kept::Quorum(brokers) => {
+                let mut log = reports.metadata;
+                log.replicas.extend(reports.replicas);
+                let bytes = form.encode(&self.quorum(&brokers, &log));
+                self.answer_own(key, bytes);
+            }
+            kept => unreachable!("shards have nothing to tell for {kept:?}"),
+        }
+    }
+
+    /// The controller has decided on all that a request asked for, and every shard knows.
+    pub(crate) fn answer_kafka_decisions(&mut self, key: AnswerKey, form: Form, decisions: Vec<Decision>) {
+        let Form { version, correlation_id, kept } = form;
+        let kept = match kept {
+            Kept::Metadata(wanted) => {
+                let told = metadata_told::Told::new(self, *wanted, decisions);
+                return self.answer_list(key, version, correlation_id, told);
+            }
+            Kept::CreateTopics(creating) => {
+                return self.answer_list(key, version, correlation_id, creating.told(decisions));
+            }
+            kept => kept,
+        };
+        let form = Form { version, correlation_id, kept };
+        let throttle_time_ms = self.throttle_time_ms(key.connection);
+        let bytes = match &form.kept {
+            Kept::DeleteTopics(deleting) => {
+                form.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
+            }
+            Kept::CreatePartitions(raising) => {
+                form.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
+            }
+            Kept::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
+            Kept::IncrementalAlterConfigs(changing) => {
+                form.encode(&incremental_alter_configs::response(changing, decisions))
+            }
+            Kept::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
+            Kept::AlterUsers(changing) => form.encode(&changing.response(decisions)),
+            Kept::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
+            Kept::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
+            Kept::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
+            kept => unreachable!("no decision is asked for by {kept:?}"),
+        };
+        self.answer_own(key, bytes);
+    }
+}

@@ -1,0 +1,152 @@
+//! What all requests about consumer groups share: who answers them, and with which codes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::{Answer, GroupError, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+
+use super::form::{Form, Kept};
+use super::sight::Sight;
+use super::{
+    Asked, Closing, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch, sync_group,
+};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Partitions that a request names, by topic, in its order.
+#[derive(Debug, Default)]
+pub(super) struct Named {
+    pub(super) topics: Vec<(String, Vec<i32>)>,
+    /// Those that no coordinator is asked about, by their place among all.
+    refused: BTreeMap<usize, KafkaError>,
+    count: usize,
+}
+
+impl Named {
+    /// The next topic of the request, with what is said of each of its partitions where no coordinator is asked about it.
+    pub(super) fn push(&mut self, name: &str, partitions: impl Iterator<Item = (i32, Option<KafkaError>)>) {
+        let mut indexes = Vec::new();
+        for (index, refused) in partitions {
+            indexes.push(index);
+            self.refused.extend(refused.map(|code| (self.count, code)));
+            self.count += 1;
+        }
+        self.topics.push((name.to_owned(), indexes));
+    }
+
+    /// Whether there is nothing that a coordinator could be asked about.
+    pub(super) fn is_refused(&self) -> bool {
+        self.count > 0 && self.refused.len() == self.count
+    }
+
+    /// A code for each partition, out of those for which a coordinator has been asked about.
+    pub(super) fn codes(&self, results: &Results) -> impl Iterator<Item = KafkaError> {
+        let mut codes = codes(results);
+        (0..).map(move |place| {
+            let refused = self.refused.get(&place).copied();
+            refused.unwrap_or_else(|| codes.next().expect("there is one for each"))
+        })
+    }
+
+    /// The same where `code` is said of all of those.
+    pub(super) fn codes_or(&self, code: KafkaError) -> impl Iterator<Item = KafkaError> {
+        (0..).map(move |place| self.refused.get(&place).copied().unwrap_or(code))
+    }
+}
+
+/// What a coordinator says to each of several things.
+pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
+
+impl ShardHost {
+    /// Asks a coordinator; the client is answered when that has answered.
+    pub(super) fn kafka_ask_group(
+        &mut self,
+        asked: &Asked<'_>,
+        kept: Kept,
+        request: Request,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let refusal = request.group().and_then(|group| self.refuse_group(asked, group));
+        self.kafka_ask_unless(refusal, asked, kept, request, effects)
+    }
+
+    /// Why a client hears nothing of a group.
+    pub(super) fn refuse_group(&self, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
+        (!self.is_permitted(asked, Resource::group(group))).then_some(GroupError::NotPermitted)
+    }
+
+    /// The same as [`kafka_ask_group`](Self::kafka_ask_group) where it is known whether the client may ask.
+    pub(super) fn kafka_ask_unless(
+        &mut self,
+        refusal: Option<GroupError>,
+        asked: &Asked<'_>,
+        kept: Kept,
+        request: Request,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let Some(refusal) = refusal else {
+            return Ok(self.ask_group(asked.now, asked.from, asked.keep(kept), request, None, effects));
+        };
+        let bytes = asked.form(kept).group_answer(request.refuse(refusal), self.sight(asked.from));
+        self.answer_at_once(asked.from.connection, bytes);
+        Ok(Flow::Next)
+    }
+}
+
+impl Form {
+    /// The coordinator has answered; the client is told what it may see of that.
+    pub(crate) fn group_answer(self, answer: Answer, sight: Sight<'_>) -> Bytes {
+        match (&self.kept, answer) {
+            (Kept::Member, Answer::Join(joined)) => {
+                self.encode(&join_group::response(self.version, joined.as_ref()))
+            }
+            (Kept::Member, Answer::Sync(synced)) => self.encode(&sync_group::response(synced.as_ref())),
+            (Kept::Member, Answer::Heartbeat(result)) => self.encode(&heartbeat::response(&result)),
+            (Kept::Member, Answer::ConsumerHeartbeat(heard)) => {
+                self.encode(&consumer_group_heartbeat::response(&heard))
+            }
+            (Kept::LeaveGroup(leaving), Answer::Leave(results)) => {
+                self.encode(&leave_group::response(self.version, leaving, &results))
+            }
+            (Kept::OffsetCommit(named), Answer::Commit(results)) => {
+                self.encode(&named.committed(self.version, &results))
+            }
+            (Kept::TxnOffsetCommit(named), Answer::Commit(results)) => {
+                self.encode(&named.committed_in_transaction(&results))
+            }
+            (Kept::OffsetDelete(named), Answer::DeleteOffsets(results)) => {
+                self.encode(&named.deleted(&results))
+            }
+            (&Kept::OffsetFetch { ref named, names_topics }, Answer::FetchOffsets(topics)) => {
+                let seen = offset_fetch::Seen { sight, names_topics };
+                self.encode(&offset_fetch::response(named, topics.as_ref(), seen))
+            }
+            (kept, answer) => unreachable!("{answer:?} is no answer to {kept:?}"),
+        }
+    }
+}
+
+/// The code that a client gets for a result.
+pub(super) fn code<T>(result: &Result<T, GroupError>) -> KafkaError {
+    result.as_ref().err().map_or(KafkaError::None, code_of)
+}
+
+/// The code that makes a client do what the reason calls for.
+pub(super) fn code_of(error: &GroupError) -> KafkaError {
+    KafkaError::from_number(error.kafka_code())
+}
+
+/// A code for each thing that was asked for, in the order of the request. Where the whole was refused, each was.
+pub(super) fn codes(results: &Results) -> impl Iterator<Item = KafkaError> {
+    (0_usize..).map(move |place| match results {
+        Ok(results) => code(&results[place]),
+        Err(error) => code_of(error),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! InitProducerId: ids for idempotent producers, and transactional ids taken over.
+
+use ringmain_metadata::controller::Refusal;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::ProducerId;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+
+use super::errors::code_of;
+use super::form::Kept;
+use super::transactions::{self, ID_DENIED, incarnation};
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::transactions::Reach;
+
+/// From this version on there is a code of its own for a producer that is fenced.
+const VERSION_OF_FENCING: i16 = 4;
+/// The last version of kafkajs, which does not repeat AddOffsetsToTxn. Other clients do, while the log of groups is created.
+const VERSION_OF_KAFKAJS: i16 = 1;
+
+impl ShardHost {
+    pub(super) fn kafka_init_producer_id(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: InitProducerIdRequest<'_> = asked.decode()?;
+        if let Some(id) = request.transactional_id {
+            self.check_versions(asked)?;
+            if !self.may_transact(asked, id) {
+                return Ok(self.respond(
+                    asked,
+                    &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
+                ));
+            }
+            if asked.header.version <= VERSION_OF_KAFKAJS && self.has_transactions() {
+                self.groups.want_topic();
+            }
+            let held =
+                (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
+            let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
+            let question = self.address(Reach::Node, id, Wish::Init { timeout_ms, held });
+            return Ok(self.kafka_ask_transaction(asked, Kept::ProducerId, question));
+        }
+        if !self.permits_producer(asked.from, &asked.header.api) {
+            let error_code = KafkaError::ClusterAuthorizationFailed;
+            return Ok(self.respond(asked, &InitProducerIdResponse { error_code, ..Default::default() }));
+        }
+        // Who brings an id and wants a newer epoch of it gets a new id instead, as with Kafka.
+        Ok(self.init_producer(asked.from, asked.keep(Kept::ProducerId), effects))
+    }
+}
+
+pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerIdResponse {
+    match producer {
+        Ok(producer) => InitProducerIdResponse { producer_id: producer.get(), ..Default::default() },
+        Err(refusal) => InitProducerIdResponse {
+            error_code: match refusal.reason {
+                // All producers ask again after this code; after others some give up for good.
+                Reason::NotLeader
+                | Reason::ShuttingDown
+                | Reason::TimedOut
+                | Reason::OverBudget
+                | Reason::DiskFull => KafkaError::CoordinatorLoadInProgress,
+                code => code_of(code),
+            },
+            producer_epoch: -1,
+            ..Default::default()
+        },
+    }
+}
+
+/// The coordinator of a transactional id has answered.
+pub(super) fn of_coordinator(version: i16, answer: &Answer) -> InitProducerIdResponse {
+    let holder = if let Answer::Holder(holder) = answer { *holder } else { incarnation(-1, -1) };
+    InitProducerIdResponse {
+        error_code: transactions::code_of(answer, version >= VERSION_OF_FENCING),
+        producer_id: holder.producer.get(),
+        producer_epoch: holder.epoch.get(),
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_producer_asks_again_while_there_is_no_controller_or_no_room_on_its_disk() {
+        let refused = |reason| response(Err(&Refusal { reason, message: String::new() })).error_code;
+        assert_eq!(refused(Reason::NotLeader), KafkaError::CoordinatorLoadInProgress);
+        assert_eq!(refused(Reason::DiskFull), KafkaError::CoordinatorLoadInProgress);
+        assert_eq!(refused(Reason::StorageFailed), KafkaError::KafkaStorageError);
+    }
+}

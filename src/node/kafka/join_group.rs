@@ -1,0 +1,104 @@
+//! JoinGroup: answered when the next generation begins.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ringmain_coordinators::groups::{GroupError, JoinGroup, Joined, JoinedMember, Protocol, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
+
+use super::form::Kept;
+use super::groups::code_of;
+use super::settings::client_host;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// From here on clients join again with an id that they are given (KIP-394).
+const VERSION_OF_MEMBER_IDS: i16 = 4;
+/// From here on there may be no protocol.
+const VERSION_OF_NO_PROTOCOL: i16 = 7;
+/// From here on a leader may be told that the assignment stands (KIP-814).
+const VERSION_OF_SKIPPING: i16 = 9;
+
+impl ShardHost {
+    pub(super) fn kafka_join_group(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: JoinGroupRequest<'_> = asked.decode()?;
+        let rebalance_timeout_ms = match request.rebalance_timeout_ms {
+            // Clients of version 0 have only one of the two.
+            -1 => request.session_timeout_ms,
+            given => given,
+        };
+        // Members are counted by protocol, so each names one once.
+        let mut named = BTreeSet::new();
+        let protocols = request.protocols.iter().filter(|protocol| named.insert(protocol.name));
+        let protocols = protocols.map(|protocol| Protocol {
+            name: protocol.name.to_owned(),
+            metadata: Bytes::copy_from_slice(protocol.metadata),
+        });
+        let version = asked.header.version;
+        let join = JoinGroup {
+            group: request.group_id.to_owned(),
+            member: request.member_id.to_owned(),
+            instance: request.group_instance_id.map(str::to_owned),
+            client_id: asked.header.client_id.to_string(),
+            client_host: client_host(asked.from),
+            protocol_type: request.protocol_type.to_owned(),
+            protocols: protocols.collect(),
+            session_timeout: milliseconds(request.session_timeout_ms),
+            rebalance_timeout: milliseconds(rebalance_timeout_ms),
+            takes_member_id: version >= VERSION_OF_MEMBER_IDS,
+            can_skip_assignment: version >= VERSION_OF_SKIPPING,
+            reason: request.reason.map(str::to_owned),
+        };
+        self.kafka_ask_group(asked, Kept::Member, Request::Join(join), effects)
+    }
+}
+
+/// A time below 0 is none, which the coordinator refuses.
+fn milliseconds(told: i32) -> Duration {
+    Duration::from_millis(u64::try_from(told).unwrap_or(0))
+}
+
+pub(super) fn response<'a>(
+    version: i16,
+    joined: Result<&'a Joined, &'a GroupError>,
+) -> JoinGroupResponse<'a> {
+    let no_protocol = (version < VERSION_OF_NO_PROTOCOL).then_some("");
+    match joined {
+        Ok(joined) => JoinGroupResponse {
+            generation_id: joined.generation,
+            protocol_type: joined.protocol_type.as_deref().map(Into::into),
+            protocol_name: joined.protocol.as_deref().or(no_protocol).map(Into::into),
+            leader: (&*joined.leader).into(),
+            skip_assignment: joined.skip_assignment,
+            member_id: (&*joined.member).into(),
+            members: joined.members.iter().map(member).collect(),
+            ..Default::default()
+        },
+        Err(error) => JoinGroupResponse {
+            error_code: code_of(error),
+            generation_id: -1,
+            protocol_name: no_protocol.map(Into::into),
+            member_id: match error {
+                GroupError::MemberIdRequired(member) => (&**member).into(),
+                _ => "".into(),
+            },
+            ..Default::default()
+        },
+    }
+}
+
+fn member(member: &JoinedMember) -> JoinGroupResponseMember<'_> {
+    JoinGroupResponseMember {
+        member_id: (&*member.id).into(),
+        group_instance_id: member.instance.as_deref().map(Into::into),
+        metadata: &member.metadata,
+    }
+}

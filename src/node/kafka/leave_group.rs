@@ -1,0 +1,61 @@
+//! LeaveGroup: members go, by themselves or removed by a tool.
+
+use ringmain_coordinators::groups::{GroupError, LeaveGroup, Leaving, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
+
+use super::form::Kept;
+use super::groups::{code, codes};
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// From here on a request may name several members.
+const VERSION_OF_MANY: i16 = 3;
+
+impl ShardHost {
+    pub(super) fn kafka_leave_group(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: LeaveGroupRequest<'_> = asked.decode()?;
+        let members: Vec<Leaving> = if asked.header.version < VERSION_OF_MANY {
+            vec![Leaving { member: request.member_id.to_owned(), instance: None }]
+        } else {
+            let members = request.members.iter();
+            let leaving = members.map(|member| Leaving {
+                member: member.member_id.to_owned(),
+                instance: member.group_instance_id.map(str::to_owned),
+            });
+            leaving.collect()
+        };
+        let leave = LeaveGroup { group: request.group_id.to_owned(), members: members.clone() };
+        self.kafka_ask_group(asked, Kept::LeaveGroup(members), Request::Leave(leave), effects)
+    }
+}
+
+pub(super) fn response<'a>(
+    version: i16,
+    leaving: &'a [Leaving],
+    results: &Result<Vec<Result<(), GroupError>>, GroupError>,
+) -> LeaveGroupResponse<'a> {
+    if version < VERSION_OF_MANY {
+        let error_code = codes(results).next().unwrap_or_default();
+        return LeaveGroupResponse { error_code, ..Default::default() };
+    }
+    let member = |(leaving, error_code): (&'a Leaving, _)| MemberResponse {
+        member_id: leaving.member.as_str().into(),
+        group_instance_id: leaving.instance.as_deref().map(Into::into),
+        error_code,
+    };
+    if *results == Err(GroupError::NotPermitted) {
+        return LeaveGroupResponse { error_code: code(results), ..Default::default() };
+    }
+    LeaveGroupResponse {
+        error_code: code(results),
+        members: leaving.iter().zip(codes(results)).map(member).collect(),
+        ..Default::default()
+    }
+}

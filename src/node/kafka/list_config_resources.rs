@@ -1,0 +1,108 @@
+//! ListConfigResources: what has settings.
+
+use std::borrow::Cow;
+use std::vec;
+
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::walk::TopicWalk;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::list_config_resources::{
+    ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
+};
+use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
+
+use super::describe_configs::{BROKER, GROUP, TOPIC};
+use super::long_lists::LongList;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Kinds that Kafka has besides. None of them has settings here.
+const OTHERS: &[i8] = &[8, 16];
+/// From here on a request says which kinds it wants; before, it wants client metrics.
+const VERSION_OF_KINDS: i16 = 1;
+
+impl ShardHost {
+    pub(super) fn kafka_list_config_resources(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: ListConfigResourcesRequest = asked.decode()?;
+        let kinds = request.resource_types;
+        let is_known = |kind: &i8| matches!(*kind, TOPIC | BROKER | GROUP) || OTHERS.contains(kind);
+        if !kinds.iter().all(is_known) {
+            let error_code = KafkaError::UnsupportedVersion;
+            return Ok(self.respond(asked, &ListConfigResourcesResponse { error_code, ..Default::default() }));
+        }
+        let is_wanted =
+            |kind| asked.header.version >= VERSION_OF_KINDS && (kinds.is_empty() || kinds.contains(&kind));
+        if is_wanted(TOPIC) && self.must_wait_for_topics(asked.now.mono, asked.from.connection) {
+            return Ok(Flow::Wait);
+        }
+        let mut others = Vec::new();
+        if is_wanted(BROKER) {
+            let brokers = self.brokers(asked.from);
+            others.extend(brokers.iter().map(|broker| resource(broker.id.to_string().into(), BROKER)));
+        }
+        if is_wanted(GROUP) {
+            let groups = self.catalog.groups_with_settings();
+            others.extend(groups.into_iter().map(|group| resource(group.to_owned().into(), GROUP)));
+        }
+        let told = Told { topics: is_wanted(TOPIC).then(TopicWalk::new), others: others.into_iter() };
+        Ok(self.respond_with_list(asked, told))
+    }
+}
+
+/// What is left to be told.
+#[derive(Debug)]
+struct Told {
+    /// Topics, if they are wanted.
+    topics: Option<TopicWalk>,
+    /// Then these.
+    others: vec::IntoIter<ConfigResource<'static>>,
+}
+
+impl LongList for Told {
+    type Answer<'a> = ListConfigResourcesResponse<'a>;
+
+    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+        left.spend(1);
+        let topic = self.topics.as_mut().and_then(|topics| topics.next(&host.catalog));
+        let topic = topic.map(|topic| resource(topic.name.as_str().into(), TOPIC));
+        let next = topic.or_else(|| self.others.next());
+        next.map(|next| told.push(&next)).is_some()
+    }
+
+    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> ListConfigResourcesResponse<'a> {
+        ListConfigResourcesResponse { config_resources: Elements::Written(told), ..Default::default() }
+    }
+}
+
+fn resource(resource_name: Cow<'_, str>, resource_type: i8) -> ConfigResource<'_> {
+    ConfigResource { resource_name, resource_type }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    #[test]
+    fn topics_and_brokers_have_settings() {
+        let mut client = Client::new(1);
+        client.create("orders", 1);
+        let mut ask = |version, kinds: &[i8]| {
+            let request = ListConfigResourcesRequest { resource_types: kinds.to_vec() };
+            let answer = client.ask_shard(0, version, &request);
+            let response: ListConfigResourcesResponse<'_> = answer.read();
+            let told = response.config_resources.iter().map(|resource| resource.resource_name.to_string());
+            (response.error_code, told.collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(ask(1, &[]), (KafkaError::None, "orders 1".to_owned()));
+        assert_eq!(ask(1, &[BROKER, 16]), (KafkaError::None, "1".to_owned()));
+        assert_eq!(ask(0, &[]), (KafkaError::None, String::new()));
+        assert_eq!(ask(1, &[3]), (KafkaError::UnsupportedVersion, String::new()));
+    }
+}

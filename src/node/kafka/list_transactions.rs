@@ -1,0 +1,107 @@
+//! ListTransactions: the transactional ids that this node coordinates. Clients ask every node.
+
+use std::collections::BTreeSet;
+
+use regex_lite::{Regex, RegexBuilder};
+use ringmain_coordinators::transactions::State;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse, TransactionState,
+};
+use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
+use ringmain_wire::peer::TransactionAnswer as Answer;
+
+use super::form::Kept;
+use super::transactions::code_of;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::transactions::Reach;
+
+/// States that Kafka has and no id is ever in here.
+const OTHER_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+/// What a pattern may take when it is compiled, in bytes.
+const PATTERN_BYTES_MAX: usize = 16 * 1024;
+
+/// Which ids a client wants to know of. What is empty leaves none out.
+#[derive(Debug)]
+pub(super) struct Filter {
+    states: BTreeSet<String>,
+    producers: BTreeSet<i64>,
+    open_for_ms: Option<u64>,
+    pattern: Option<Regex>,
+}
+
+impl ShardHost {
+    pub(super) fn kafka_list_transactions(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: ListTransactionsRequest<'_> = asked.decode()?;
+        let whole =
+            |pattern| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
+        let Ok(pattern) =
+            request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(whole).transpose()
+        else {
+            let error_code = KafkaError::InvalidRegularExpression;
+            return Ok(self.respond(asked, &ListTransactionsResponse { error_code, ..Default::default() }));
+        };
+        let filter = Filter {
+            states: request.state_filters.into_iter().map(str::to_owned).collect(),
+            producers: request.producer_id_filters.into_iter().collect(),
+            open_for_ms: u64::try_from(request.duration_filter).ok(),
+            pattern,
+        };
+        let questions = self.address_all(Reach::Node, filter.open_for_ms.is_some());
+        Ok(self.ask_transactions(
+            asked.from,
+            asked.keep(Kept::ListTransactions(Box::new(filter))),
+            questions,
+            None,
+        ))
+    }
+}
+
+impl Filter {
+    fn takes(&self, told: &TransactionDescription) -> bool {
+        (self.states.is_empty() || self.states.contains(&told.state))
+            && (self.producers.is_empty() || self.producers.contains(&told.holder.producer.get()))
+            && self.open_for_ms.is_none_or(|ms| told.open_ms.is_some_and(|open_ms| open_ms > ms))
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&told.id))
+    }
+
+    pub(super) fn response(&self, answers: Vec<Answer>) -> ListTransactionsResponse<'_> {
+        let mut transaction_states = Vec::new();
+        for answer in answers {
+            match answer {
+                Answer::Described(all) => {
+                    transaction_states.extend(all.into_iter().filter(|told| self.takes(told)).map(|told| {
+                        TransactionState {
+                            transactional_id: told.id.into(),
+                            producer_id: told.holder.producer.get(),
+                            transaction_state: told.state.into(),
+                        }
+                    }));
+                }
+                Answer::Refused(Code::NotLeader, _) => {}
+                answer => {
+                    return ListTransactionsResponse {
+                        error_code: code_of(&answer, true),
+                        ..Default::default()
+                    };
+                }
+            }
+        }
+        let is_known =
+            |name: &str| State::ALL.map(State::name).contains(&name) || OTHER_STATES.contains(&name);
+        let unknown = self.states.iter().filter(|name| !is_known(name)).map(Into::into);
+        ListTransactionsResponse {
+            unknown_state_filters: unknown.collect(),
+            transaction_states,
+            ..Default::default()
+        }
+    }
+}

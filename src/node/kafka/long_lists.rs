@@ -1,0 +1,159 @@
+//! Answers that consist mostly of one list, which may be very long: its elements are made and written in pieces.
+
+use core::fmt::Debug;
+
+use ringmain_coordinators::groups::Allowance;
+use ringmain_wire::kafka::{RequestHeader, Response, Written};
+
+use super::Asked;
+use crate::host::ShardHost;
+use crate::host::connection::{AnswerKey, Segment};
+use crate::host::dispatch::Flow;
+use crate::host::long_answers::LongAnswer;
+
+/// Partitions that are told of in the time of a step.
+pub(super) const PARTITIONS_A_STEP: usize = 4;
+
+/// What such an answer tells.
+pub(super) trait LongList: Debug + 'static {
+    type Answer<'a>: Response<'a>;
+
+    /// Tells the next element, as things are now, and takes from `left` what that costs, a step at least. False behind the last one.
+    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool;
+
+    /// The answer, once all are told.
+    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> Self::Answer<'a>;
+}
+
+/// Such an answer in the making.
+#[derive(Debug)]
+struct Listing<L> {
+    list: L,
+    version: i16,
+    correlation_id: i32,
+    told: Written,
+}
+
+impl<L: LongList> Listing<L> {
+    fn new(version: i16, correlation_id: i32, list: L) -> Self {
+        Self { list, version, correlation_id, told: Self::written(version) }
+    }
+
+    fn written(version: i16) -> Written {
+        Written::new(<L::Answer<'static> as Response<'static>>::API, version)
+    }
+}
+
+impl<L: LongList> LongAnswer for Listing<L> {
+    fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
+        while left.is_left() {
+            if !self.list.tell_next(host, &mut self.told, left) {
+                let told = core::mem::replace(&mut self.told, Self::written(self.version));
+                let answer = self.list.answer(host, told).encode(self.correlation_id, self.version);
+                return Some(answer.into_pieces().into_iter().map(Segment::made).collect());
+            }
+        }
+        None
+    }
+
+    fn bytes(&self) -> usize {
+        self.told.bytes()
+    }
+}
+
+impl ShardHost {
+    /// Answers a request with a list.
+    pub(super) fn respond_with_list(&mut self, asked: &Asked<'_>, list: impl LongList) -> Flow {
+        let RequestHeader { version, correlation_id, .. } = asked.header;
+        self.answer_in_pieces(asked.from, Listing::new(version, correlation_id, list))
+    }
+
+    /// The same where the answer has its place already.
+    pub(super) fn answer_list(
+        &mut self,
+        key: AnswerKey,
+        version: i16,
+        correlation_id: i32,
+        list: impl LongList,
+    ) {
+        self.make_answer(key, Listing::new(version, correlation_id, list));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::{ConnectionId, Event, Listener};
+    use ringmain_shard::host::Host;
+    use ringmain_wire::ids::TopicId;
+    use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+
+    use crate::kafka::testing::Client;
+
+    const VERSION: i16 = 12;
+    /// More than are told of in some turns.
+    const TOPICS: u32 = 20_000;
+
+    fn topic_id(number: u32) -> TopicId {
+        TopicId(u128::from(number + 1).to_be_bytes())
+    }
+
+    /// A node with that many topics.
+    fn client_of_many() -> Client {
+        let mut client = Client::new(1);
+        let catalog = &mut client.node.shard_mut(0).catalog;
+        for number in 0..TOPICS {
+            catalog.apply(&Change::CreateTopic {
+                id: topic_id(number),
+                name: format!("topic-{number:05}"),
+                partitions: 1,
+                replication_factor: 1,
+                configs: Vec::new(),
+            });
+        }
+        client
+    }
+
+    fn one() -> MetadataRequest<'static> {
+        let topic = MetadataRequestTopic { name: Some("topic-00007"), ..Default::default() };
+        MetadataRequest { topics: Some(vec![topic]), ..Default::default() }
+    }
+
+    fn names(client: &mut Client, connection: ConnectionId) -> Option<Vec<String>> {
+        let answer = client.answer(connection, VERSION)?;
+        let response: MetadataResponse<'_> = answer.read();
+        Some(response.topics.iter().map(|topic| topic.name.as_deref().unwrap().to_owned()).collect())
+    }
+
+    #[test]
+    fn a_long_list_is_made_turn_by_turn_while_others_are_served() {
+        let mut client = client_of_many();
+        let [patient, other] = [0, 1].map(|_| client.node.connect(0, Listener::Kafka));
+        client.send(patient, VERSION, &MetadataRequest { topics: None, ..Default::default() });
+        client.send(patient, VERSION, &one());
+        assert_eq!(names(&mut client, patient), None);
+        client.send(other, VERSION, &one());
+        assert_eq!(names(&mut client, other), Some(vec!["topic-00007".to_owned()]));
+
+        client.node.shard_mut(0).catalog.apply(&Change::DeleteTopic { id: topic_id(TOPICS - 1) });
+        client.node.pass(Duration::ZERO);
+        let told = names(&mut client, patient).expect("all of it is made");
+        assert!(told.is_sorted() && told.len() == TOPICS as usize - 1, "one has gone meanwhile");
+        assert_eq!(names(&mut client, patient).map(|told| told.len()), Some(1), "what was sent behind it");
+    }
+
+    #[test]
+    fn nothing_more_is_made_for_a_client_that_has_gone() {
+        let mut client = client_of_many();
+        let connection = client.node.connect(0, Listener::Kafka);
+        client.send(connection, VERSION, &MetadataRequest { topics: None, ..Default::default() });
+        let (now, host) = (client.node.now, client.node.shard_mut(0));
+        assert!(host.long_answers.bytes() > 0);
+        let mut effects = Vec::new();
+        host.handle(now, Event::Closed { connection, unsent: Vec::new() }, &mut effects);
+        host.finish_turn(now, &mut effects);
+        assert_eq!((host.long_answers.bytes(), host.long_answers.deadline()), (0, None));
+    }
+}

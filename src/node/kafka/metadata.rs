@@ -1,0 +1,464 @@
+//! Metadata: the brokers, and who leads which partition. Topics that a client asks for may come into being by that.
+
+use std::collections::BTreeSet;
+
+use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::controller::{Command, CreateTopic, check_name};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::TopicId;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::metadata::MetadataRequest;
+
+use super::errors::code_of;
+use super::form::Kept;
+use super::metadata_told::{Topics, Wanted};
+use super::topics::NO_TOPIC;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+impl ShardHost {
+    pub(super) fn kafka_metadata(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: MetadataRequest<'_> = asked.decode()?;
+        let is_for_all = |topics: &Vec<_>| asked.header.version == 0 && topics.is_empty();
+        let mut wanted = Wanted {
+            from: asked.from.clone(),
+            topics: None,
+            denied: Topics::default(),
+            topic_operations: request.include_topic_authorized_operations,
+            cluster_operations: request.include_cluster_authorized_operations,
+            created: Vec::new(),
+        };
+        if let Some(topics) = request.topics.filter(|topics| !is_for_all(topics)) {
+            let mut by = Topics::default();
+            for topic in topics {
+                match topic.name {
+                    // Java's client leaves the name empty where it asks by id.
+                    Some(name) if !name.is_empty() || topic.topic_id == NO_TOPIC => {
+                        by.names.insert(name.to_owned());
+                    }
+                    _ => drop(by.ids.insert(topic.topic_id)),
+                }
+            }
+            wanted.denied = self.take_denied(asked, &mut by);
+            if self.kafka.auto_create_topics && request.allow_auto_topic_creation && !self.is_fenced() {
+                wanted.denied.names.extend(self.take_not_to_create(asked, &mut by));
+                let missing = by.names.iter().filter(|name| self.catalog.by_name(name).is_none());
+                let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
+                // Where this node may not know a topic yet, nobody was refused before.
+                let judge = self.judge();
+                let may_create =
+                    |resource: Resource<'_>| judge.grants(asked.from, Operation::Create, resource);
+                let may_create_any = may_create(Resource::CLUSTER);
+                let is_made = |name: &&String| {
+                    check_name(name).is_ok() && (may_create_any || may_create(Resource::topic(name)))
+                };
+                wanted.created = others.into_iter().filter(is_made).cloned().collect();
+                if own.iter().any(|name| *name == OFFSETS_TOPIC) {
+                    self.groups.want_topic();
+                }
+            }
+            wanted.topics = Some(by);
+        }
+        let must_wait = match &wanted.topics {
+            None => self.must_wait_for_topics(asked.now.mono, asked.from.connection),
+            // Consumers give up for a while what they are told nothing of, and their groups rebalance for it.
+            Some(Topics { names, .. }) => {
+                names.iter().any(|name| self.catalog.by_name(name).is_some())
+                    && self.must_wait_for_names(asked.now.mono, asked.from.connection)
+            }
+        };
+        if must_wait {
+            return Ok(Flow::Wait);
+        }
+        let partitions = self.kafka.partitions;
+        let create = |name: &String| {
+            let (name, replication_factor) = (name.clone(), 0);
+            Command::Create(CreateTopic { name, partitions, replication_factor, ..Default::default() })
+        };
+        let mut mutations = self.mutations(asked.now.mono, asked.from, false);
+        let commands = wanted
+            .created
+            .iter()
+            .map(create)
+            .filter(|create| mutations.admit(&self.catalog, create))
+            .collect();
+        let form = asked.keep(Kept::Metadata(Box::new(wanted)));
+        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+    }
+
+    /// Takes out those that a client may not know of.
+    fn take_denied(&self, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
+        let is_hidden = |id: &TopicId| {
+            self.catalog.by_id(*id).is_some_and(|topic| !self.is_topic_permitted(asked, &topic.name))
+        };
+        Topics {
+            names: topics.names.extract_if(.., |name| !self.is_topic_permitted(asked, name)).collect(),
+            ids: topics.ids.extract_if(.., |id| is_hidden(id)).collect(),
+        }
+    }
+
+    /// Takes out those that would be created if the client might do so.
+    fn take_not_to_create(&self, asked: &Asked<'_>, topics: &mut Topics) -> BTreeSet<String> {
+        // Others may know a topic that is missing here: its client asks again.
+        if self.may_lack_topics() {
+            return BTreeSet::new();
+        }
+        let is_refused = |name: &String| {
+            let is_missing = self.catalog.by_name(name).is_none();
+            is_missing && !self.permits_topic(asked.from, &asked.header.api, name)
+        };
+        topics.names.extract_if(.., |name| is_refused(name)).collect()
+    }
+
+    /// What is said of a topic that is not known here, nor was created.
+    pub(super) fn missing_topic(&self, name: &str, refused: Option<Reason>) -> KafkaError {
+        match refused {
+            _ if check_name(name).is_err() => KafkaError::InvalidTopic,
+            // Others may know it; and without a controller none is created.
+            None if self.may_lack_topics() => KafkaError::LeaderNotAvailable,
+            None if name == OFFSETS_TOPIC && self.groups.is_topic_wanted() => KafkaError::LeaderNotAvailable,
+            // It may be created all the same, or the next time. librdkafka asks again after this code alone; after any other one it gives
+            // up all records for the topic.
+            Some(code) if code.may_pass() || code == Reason::StorageFailed => KafkaError::LeaderNotAvailable,
+            // Created by somebody else and deleted since.
+            None | Some(Reason::TopicExists) => KafkaError::UnknownTopicOrPartition,
+            Some(code) => code_of(code),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+    use std::borrow::Cow;
+
+    use ringmain_coordinators::groups::Allowance;
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_shard::replica::LeaderChange;
+    use ringmain_wal::state::ReplicaId;
+    use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
+    use ringmain_wire::kafka::create_partitions::{
+        CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
+    };
+    use ringmain_wire::kafka::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+    use ringmain_wire::kafka::describe_configs::{
+        DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+    };
+    use ringmain_wire::kafka::describe_topic_partitions::{
+        DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicRequest,
+    };
+    use ringmain_wire::kafka::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse, TopicPartitions};
+    use ringmain_wire::kafka::incremental_alter_configs::{
+        AlterConfigsResource, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    };
+    use ringmain_wire::kafka::metadata::{MetadataRequestTopic, MetadataResponse, MetadataResponseTopic};
+    use ringmain_wire::kafka::{Api, Written};
+
+    use super::*;
+    use crate::cluster::Cluster;
+    use crate::cluster::testing::grant_lease;
+    use crate::host::requester::Requester;
+    use crate::host::testing::{TestNode, config};
+    use crate::kafka::KafkaSettings;
+    use crate::kafka::describe_configs::TOPIC;
+    use crate::kafka::long_lists::LongList;
+    use crate::kafka::metadata_told::Told;
+    use crate::kafka::testing::Client;
+    use crate::peer::{Introduction, Links, PeerAddress};
+
+    /// Error, name and number of partitions of each topic.
+    fn topics(
+        client: &mut Client,
+        version: i16,
+        request: &MetadataRequest<'_>,
+    ) -> Vec<(KafkaError, String, usize)> {
+        let answer = client.ask_shard(1, version, request);
+        let response: MetadataResponse<'_> = answer.read();
+        assert_eq!(response.brokers[0].host, "127.0.0.1");
+        assert_eq!(response.brokers[0].port, 9092);
+        let told = |topic: MetadataResponseTopic<'_>| {
+            let name = topic.name.map(Cow::into_owned).unwrap_or_default();
+            (topic.error_code, name, topic.partitions.len())
+        };
+        response.topics.into_iter().map(told).collect()
+    }
+
+    fn request<'a>(names: &[&'a str], allow_auto_topic_creation: bool) -> MetadataRequest<'a> {
+        let topic = |&name: &&'a str| MetadataRequestTopic { name: Some(name), ..Default::default() };
+        let topics = Some(names.iter().map(topic).collect());
+        MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() }
+    }
+
+    #[test]
+    fn a_topic_comes_into_being_when_a_client_may_create_it() {
+        let mut client = Client::new(2);
+        let unknown = |name: &str| (KafkaError::UnknownTopicOrPartition, name.to_owned(), 0);
+        assert_eq!(topics(&mut client, 13, &request(&["b"], false)), [unknown("b")]);
+        let found = topics(&mut client, 13, &request(&["b", "a/b", "b"], true));
+        assert_eq!(found, [(KafkaError::InvalidTopic, "a/b".into(), 0), (KafkaError::None, "b".into(), 1)]);
+        assert_eq!(
+            topics(&mut client, 1, &request(&["c"], false)).len(),
+            1,
+            "older clients cannot say that they may not"
+        );
+        let all = MetadataRequest { topics: None, ..Default::default() };
+        let names: Vec<String> = topics(&mut client, 9, &all).into_iter().map(|topic| topic.1).collect();
+        assert_eq!(names, ["b", "c"]);
+        assert_eq!(topics(&mut client, 1, &request(&[], true)), []);
+        assert_eq!(topics(&mut client, 0, &request(&[], true)).len(), 2, "in version 0 none are all");
+
+        let settings = KafkaSettings { auto_create_topics: false, ..KafkaSettings::default() };
+        let mut client = Client::with(2, &settings);
+        assert_eq!(topics(&mut client, 13, &request(&["b"], true)), [unknown("b")]);
+    }
+
+    #[test]
+    fn records_for_a_topic_that_cannot_be_created_for_a_while_are_not_given_up() {
+        let host = ShardHost::new(config(ShardId(0), 1));
+        let told = |refused| host.missing_topic("orders", Some(refused));
+        for passing in [
+            Reason::NotLeader,
+            Reason::TimedOut,
+            Reason::DiskFull,
+            Reason::ShuttingDown,
+            Reason::StorageFailed,
+        ] {
+            assert_eq!(told(passing), KafkaError::LeaderNotAvailable, "{passing}");
+        }
+        assert_eq!(told(Reason::InvalidPartitions), KafkaError::InvalidPartitions);
+    }
+
+    /// A client of a node that hears no controller.
+    fn client_without_controller() -> Client {
+        let mut client = Client::new(1);
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        client.node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+            ShardHost { cluster: Some(cluster), ..host }
+        });
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+        client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        client
+    }
+
+    #[test]
+    fn a_topic_is_not_said_to_be_missing_by_a_node_that_hears_no_controller() {
+        let mut client = client_without_controller();
+        let by_id = MetadataRequestTopic { topic_id: TopicId([1; 16]), ..Default::default() };
+        let by_id = MetadataRequest { topics: Some(vec![by_id]), ..Default::default() };
+        for request in [request(&["orders"], false), by_id] {
+            let answer = client.ask(&request);
+            let response: MetadataResponse<'_> = answer.read();
+            assert_eq!(response.topics[0].error_code, KafkaError::LeaderNotAvailable);
+        }
+    }
+
+    #[test]
+    fn tools_are_not_told_either_that_a_topic_is_missing_which_others_may_know() {
+        let mut client = client_without_controller();
+        // A lease says nothing of topics that were created.
+        grant_lease(client.node.shard_mut(0));
+        let topics = vec![TopicRequest { name: "orders" }];
+        let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
+        let response: DescribeTopicPartitionsResponse<'_> = answer.read();
+        assert_eq!(response.topics[0].error_code, KafkaError::LeaderNotAvailable);
+
+        let resource = DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: "orders",
+            configuration_keys: None,
+        };
+        let answer = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = answer.read();
+        assert_eq!(response.results[0].error_code, KafkaError::LeaderNotAvailable);
+
+        // Who takes it for deleted would leave it there.
+        let topics = vec![DeleteTopicState { name: Some("orders"), topic_id: NO_TOPIC }];
+        let answer = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
+        let response: DeleteTopicsResponse<'_> = answer.read();
+        assert_eq!(response.responses[0].error_code, KafkaError::NotController);
+
+        let topics = vec![CreatePartitionsTopic { name: "orders", count: 5, assignments: None }];
+        let answer = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
+        let response: CreatePartitionsResponse<'_> = answer.read();
+        assert_eq!(response.results[0].error_code, KafkaError::NotController);
+
+        let resource =
+            AlterConfigsResource { resource_type: TOPIC, resource_name: "orders", configs: Vec::new() };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let answer = client.ask(&request);
+        let response: IncrementalAlterConfigsResponse<'_> = answer.read();
+        assert_eq!(response.responses[0].error_code, KafkaError::NotController);
+
+        let topic_partitions = Some(vec![TopicPartitions { topic: "orders", partitions: vec![0] }]);
+        let answer = client.ask(&ElectLeadersRequest { topic_partitions, ..Default::default() });
+        let response: ElectLeadersResponse<'_> = answer.read();
+        let result = &response.replica_election_results[0].partition_result[0];
+        assert_eq!(result.error_code, KafkaError::NotController);
+    }
+
+    /// A node that is to be in a cluster with two others.
+    fn one_of_three() -> ShardHost {
+        let peer = |node| PeerAddress { node: NodeId(node), host: "broker".to_owned(), port: 1 };
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let links = Links::new(this, vec![peer(2), peer(3)]);
+        ShardHost::new(config(ShardId(0), 1)).linked(links)
+    }
+
+    /// The brokers that a client is told who asks for these topics, or for all.
+    fn brokers_told(host: &ShardHost, names: Option<&[&str]>) -> Vec<i32> {
+        let topics = names.map(|names| Topics {
+            names: names.iter().map(|&name| name.to_owned()).collect(),
+            ..Topics::default()
+        });
+        let nobody = Requester {
+            connection: ConnectionId { slot: 0, generation: 0 },
+            listener: Listener::Kafka,
+            ends: None,
+            encryption: None,
+            user: None,
+            is_node_itself: false,
+        };
+        let wanted = Wanted {
+            from: nobody,
+            topics,
+            denied: Topics::default(),
+            topic_operations: false,
+            cluster_operations: false,
+            created: Vec::new(),
+        };
+        let mut list = Told::new(host, wanted, Vec::new());
+        let mut told = Written::new(Api::Metadata, 12);
+        while list.tell_next(host, &mut told, &mut Allowance::new(1)) {}
+        list.answer(host, told).brokers.iter().map(|broker| broker.node_id).collect()
+    }
+
+    #[test]
+    fn a_node_that_has_not_joined_its_cluster_leaves_clients_to_the_others() {
+        let mut host = one_of_three();
+        assert_eq!(brokers_told(&host, Some(&["orders"])), [1], "it knows no other");
+        for node in [2, 3] {
+            let cluster = host.cluster.as_mut().unwrap();
+            cluster.note_kafka_address(NodeId(node), Listener::Kafka, "broker".to_owned(), 9092);
+        }
+        assert_eq!(brokers_told(&host, Some(&["orders"])), [2, 3]);
+        assert_eq!(brokers_told(&host, None), [0; 0], "it does not know that there are no topics");
+        host.catalog.apply(&Change::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        assert_eq!(brokers_told(&host, None), [1], "it has that from running alone");
+    }
+
+    #[test]
+    fn who_reads_all_topics_is_not_told_that_there_are_none_before_that_is_known() {
+        let mut host = one_of_three();
+        let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+        host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        assert_eq!(brokers_told(&host, None), [0; 0], "no controller is heard");
+        let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
+        host.note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
+        assert_eq!(brokers_told(&host, None), [0; 0], "what was created is still to come");
+        host.note_current();
+        assert_eq!(brokers_told(&host, None), [1]);
+    }
+
+    #[test]
+    fn who_asks_for_all_topics_waits_until_they_are_known_and_not_for_ever() {
+        let mut client = Client::new(1);
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        client.node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+            // What it has to say to the other node is lost.
+            ShardHost { cluster: Some(cluster), ..host.linked(Links::new(this.clone(), Vec::new())) }
+        });
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
+        client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        let hear = |client: &mut Client, epoch, leader| {
+            let change = LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(epoch), leader };
+            client.node.shard_mut(0).note_leaders(&[change]);
+        };
+        let all = MetadataRequest { topics: None, ..Default::default() };
+        let connection = client.connection(0);
+        client.send(connection, 12, &all);
+        hear(&mut client, 4, Some(NodeId(2)));
+        client.node.pass(Duration::from_secs(1));
+        assert!(client.answer(connection, 12).is_none(), "what was created is still to come");
+        client.node.apply(&Change::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        client.node.shard_mut(0).note_current();
+        client.node.pass(Duration::from_secs(1));
+        let answer = client.answer(connection, 12).expect("all topics are known");
+        let response: MetadataResponse<'_> = answer.read();
+        assert_eq!(response.topics.len(), 1);
+
+        hear(&mut client, 4, None);
+        client.send(connection, 12, &all);
+        assert!(client.answer(connection, 12).is_some(), "nobody is heard who has decided anything since");
+        hear(&mut client, 5, Some(NodeId(2)));
+        client.send(connection, 12, &all);
+        client.node.pass(Duration::from_secs(4));
+        assert!(!client.node.is_closed(connection));
+        client.node.pass(Duration::from_secs(2));
+        assert!(client.node.is_closed(connection), "another node may know them");
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_sends_clients_to_the_others() {
+        let mut host = one_of_three();
+        let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
+        host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        let create = |id, name: &str, replication_factor| Change::CreateTopic {
+            id: TopicId([id; 16]),
+            name: name.to_owned(),
+            partitions: 1,
+            replication_factor,
+            configs: Vec::new(),
+        };
+        host.catalog.apply(&create(1, "orders", 3));
+        host.catalog.apply(&create(2, "only-here", 1));
+        let told = |host: &ShardHost, names: &[&str]| brokers_told(host, Some(names));
+        assert_eq!(told(&host, &["orders"]), [1], "it knows no other");
+        for node in [2, 3] {
+            let cluster = host.cluster.as_mut().unwrap();
+            cluster.note_kafka_address(NodeId(node), Listener::Kafka, "broker".to_owned(), 9092);
+        }
+        assert_eq!(told(&host, &["orders"]), [2, 3]);
+        assert_eq!(told(&host, &["orders", "only-here"]), [1], "it leads one of them");
+        assert_eq!(told(&host, &[]), [1], "tools may ask it for what it knows");
+    }
+
+    #[test]
+    fn a_topic_is_known_by_its_id_too() {
+        let mut client = Client::new(2);
+        client.create("orders", 3);
+        let id = client.node.shard(0).catalog().by_name("orders").unwrap().id;
+        let by_id = |topic_id, name| MetadataRequestTopic { topic_id, name };
+        // Java's client sends an empty name, others none.
+        let topics_wanted = vec![by_id(id, Some("")), by_id(TopicId([9; 16]), None)];
+        let wanted = MetadataRequest { topics: Some(topics_wanted), ..Default::default() };
+        let mut found = topics(&mut client, 13, &wanted);
+        found.sort();
+        assert_eq!(
+            found,
+            [(KafkaError::None, "orders".into(), 3), (KafkaError::UnknownTopicId, String::new(), 0)]
+        );
+    }
+}

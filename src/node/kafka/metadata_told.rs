@@ -1,0 +1,258 @@
+//! The answer to a request for metadata.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::controller::Decision;
+use ringmain_metadata::walk::TopicWalk;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::{PartitionId, TopicId};
+use ringmain_wire::kafka::metadata::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
+
+use super::brokers::{Broker, Brokers};
+use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::topics::{DENIED, NO_TOPIC};
+use crate::cluster::knowledge::Knowledge;
+use crate::host::ShardHost;
+use crate::host::requester::Requester;
+
+/// What a client wants to know.
+#[derive(Debug)]
+pub(super) struct Wanted {
+    /// Who does.
+    pub(super) from: Requester,
+    /// `None`: all topics.
+    pub(super) topics: Option<Topics>,
+    /// Further ones that it may not know of, or not bring into being.
+    pub(super) denied: Topics,
+    pub(super) topic_operations: bool,
+    pub(super) cluster_operations: bool,
+    /// Names of topics that are being created.
+    pub(super) created: Vec<String>,
+}
+
+/// Topics by what the client knows of them, each once.
+#[derive(Debug, Default)]
+pub(super) struct Topics {
+    pub(super) names: BTreeSet<String>,
+    pub(super) ids: BTreeSet<TopicId>,
+}
+
+impl Topics {
+    /// The next of those that the client may not know of. It hears what it has said, and not whether there is such a topic.
+    fn pop_denied(&mut self) -> Option<MetadataResponseTopic<'static>> {
+        let name = self.names.pop_first();
+        let topic_id = if name.is_some() { NO_TOPIC } else { self.ids.pop_first()? };
+        Some(MetadataResponseTopic {
+            error_code: DENIED,
+            name: name.map(Cow::Owned),
+            topic_id,
+            ..Default::default()
+        })
+    }
+}
+
+/// What is left to be told of that.
+#[derive(Debug)]
+pub(super) struct Told {
+    /// Whose client is told.
+    from: Requester,
+    left: Left,
+    /// What comes behind that.
+    denied: Topics,
+    topic_operations: bool,
+    cluster_operations: bool,
+    /// Why topics were not created.
+    refused: BTreeMap<String, Reason>,
+    /// As they were when the answer was begun: it names no others as leaders.
+    brokers: Brokers,
+    /// A partition that was asked about is led here.
+    leads_any: bool,
+}
+
+#[derive(Debug)]
+enum Left {
+    All(TopicWalk),
+    These(Topics),
+}
+
+impl Told {
+    /// All of it, once topics that were missing are there or could not be created.
+    pub(super) fn new(host: &ShardHost, wanted: Wanted, decisions: Vec<Decision>) -> Self {
+        let refused = wanted.created.into_iter().zip(decisions);
+        Self {
+            left: wanted.topics.map_or(Left::All(TopicWalk::new()), Left::These),
+            topic_operations: wanted.topic_operations,
+            cluster_operations: wanted.cluster_operations,
+            refused: refused.filter_map(|(name, decision)| Some((name, decision.err()?.reason))).collect(),
+            brokers: host.brokers(&wanted.from),
+            denied: wanted.denied,
+            from: wanted.from,
+            leads_any: false,
+        }
+    }
+
+    /// The next topic; nothing is said of one of all that the client may not know of.
+    fn next<'a>(&mut self, host: &'a ShardHost) -> Option<Option<MetadataResponseTopic<'a>>> {
+        Some(match &mut self.left {
+            Left::All(walk) => {
+                let topic = walk.next(&host.catalog)?;
+                let is_shown = host.sight(&self.from).shows_topic(&topic.name);
+                is_shown.then(|| self.tell_named(host, topic))
+            }
+            Left::These(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
+                self.by_name(host, name)
+            } else if let Some(id) = ids.pop_first() {
+                self.by_id(host, id)
+            } else {
+                self.denied.pop_denied()?
+            }),
+        })
+    }
+
+    /// What the client may do with a topic, if it wants to know.
+    fn operations(&self, host: &ShardHost, name: &str) -> i32 {
+        if self.topic_operations {
+            host.sight(&self.from).operations(Resource::topic(name))
+        } else {
+            i32::MIN
+        }
+    }
+
+    fn tell<'a>(&mut self, host: &ShardHost, topic: &'a Topic) -> MetadataResponseTopic<'a> {
+        let partition = |id: PartitionId| {
+            let place = host.place_of(topic, id, &self.brokers);
+            MetadataResponsePartition {
+                error_code: place.error(),
+                partition_index: id.index.get().cast_signed(),
+                leader_id: place.leader_id,
+                leader_epoch: place.leader_epoch,
+                replica_nodes: place.replicas,
+                isr_nodes: place.live,
+                offline_replicas: place.offline,
+            }
+        };
+        let partitions: Vec<_> = topic.partition_ids().map(partition).collect();
+        let this = host.kafka_node_id();
+        self.leads_any |= partitions.iter().any(|partition| partition.leader_id == this);
+        MetadataResponseTopic {
+            name: Some(Cow::Borrowed(&topic.name)),
+            topic_id: topic.id,
+            is_internal: topic.is_internal(),
+            partitions,
+            topic_authorized_operations: self.operations(host, &topic.name),
+            ..Default::default()
+        }
+    }
+
+    fn tell_named<'a>(&mut self, host: &ShardHost, topic: &'a Topic) -> MetadataResponseTopic<'a> {
+        let told = self.tell(host, topic);
+        match host.knowledge() {
+            Knowledge::Recent => told,
+            knowledge => without_id(told, knowledge, matches!(self.left, Left::All(_))),
+        }
+    }
+
+    fn by_name<'a>(&mut self, host: &'a ShardHost, name: String) -> MetadataResponseTopic<'a> {
+        if let Some(topic) = host.topic_named(&name) {
+            return self.tell_named(host, topic);
+        }
+        self.note_untold(host, host.catalog.by_name(&name));
+        MetadataResponseTopic {
+            error_code: host.missing_topic(&name, self.refused.get(&name).copied()),
+            topic_authorized_operations: self.operations(host, &name),
+            name: Some(Cow::Owned(name)),
+            topic_id: NO_TOPIC,
+            ..Default::default()
+        }
+    }
+
+    fn by_id<'a>(&mut self, host: &'a ShardHost, id: TopicId) -> MetadataResponseTopic<'a> {
+        let topic = host.catalog.by_id(id);
+        if let Some(topic) = topic.filter(|_| !host.knowledge().is_stale()) {
+            return self.tell(host, topic);
+        }
+        self.note_untold(host, topic);
+        let unknown =
+            if host.may_lack_topics() { KafkaError::LeaderNotAvailable } else { KafkaError::UnknownTopicId };
+        MetadataResponseTopic { error_code: unknown, topic_id: id, ..Default::default() }
+    }
+
+    /// Nothing is told of a topic that may be gone by now.
+    fn note_untold(&mut self, host: &ShardHost, topic: Option<&Topic>) {
+        let here = Some(host.identity.node);
+        let mut partitions = topic.into_iter().flat_map(Topic::partition_ids);
+        self.leads_any = self.leads_any || partitions.any(|id| host.known_leader(id).0 == here);
+    }
+}
+
+impl LongList for Told {
+    type Answer<'a> = MetadataResponse<'a>;
+
+    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+        let Some(topic) = self.next(host) else { return false };
+        left.spend(1);
+        if let Some(topic) = topic {
+            left.spend(topic.partitions.len() / PARTITIONS_A_STEP);
+            told.push(&topic);
+        }
+        true
+    }
+
+    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> MetadataResponse<'a> {
+        let broker = |broker: &Broker| MetadataResponseBroker {
+            node_id: broker.id,
+            host: broker.host.clone(),
+            port: broker.port,
+            rack: broker.rack.clone(),
+        };
+        let others = if told.count() > 0 {
+            host.brokers_to_go_to(self.from.listener).filter(|_| !self.leads_any)
+        } else {
+            // There may be topics of which this node learns from the others. Who reads all that have some kind of name would read
+            // none for minutes. An answer without brokers counts as none, and clients ask again. Who only looks for a broker may as well
+            // have this one.
+            let is_for_all = matches!(self.left, Left::All(_));
+            (is_for_all && host.may_lack_topics()).then(Brokers::default)
+        };
+        MetadataResponse {
+            brokers: others.as_ref().unwrap_or(&self.brokers).iter().map(broker).collect(),
+            cluster_id: Some(host.kafka_cluster_id().into()),
+            controller_id: if others.is_some() { -1 } else { host.controller_id(&self.brokers) },
+            topics: Elements::Written(told),
+            cluster_authorized_operations: if self.cluster_operations {
+                host.sight(&self.from).cluster_operations()
+            } else {
+                i32::MIN
+            },
+            ..Default::default()
+        }
+    }
+}
+
+/// What a client is told of a topic while others may have another one of that name: some keep the first id that they hear for as long as
+/// they run. It finds a leader only where nobody else is left whom it could ask.
+fn without_id(
+    mut told: MetadataResponseTopic<'_>,
+    knowledge: Knowledge,
+    is_listed: bool,
+) -> MetadataResponseTopic<'_> {
+    told.topic_id = NO_TOPIC;
+    if knowledge != Knowledge::Alone {
+        for partition in &mut told.partitions {
+            (partition.error_code, partition.leader_id) = (KafkaError::LeaderNotAvailable, -1);
+        }
+    }
+    let has_leader = told.partitions.iter().any(|partition| partition.leader_id >= 0);
+    // Who reads by pattern would give up a listed topic that has an error.
+    if !has_leader && !is_listed {
+        told.error_code = KafkaError::LeaderNotAvailable;
+    }
+    told
+}

@@ -1,0 +1,299 @@
+//! The Kafka protocol at the edge: frames to neutral requests, results to frames. A file an API, as in
+//! [`ringmain_wire::kafka`]; what is served in which versions stands in `registry`.
+
+mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod alter_client_quotas;
+mod alter_configs;
+mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
+mod api_versions;
+mod brokers;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
+mod create_partitions;
+mod create_topics;
+#[cfg(test)]
+mod crossings_tests;
+mod delete_groups;
+mod delete_records;
+mod delete_topics;
+mod describe_client_quotas;
+mod describe_cluster;
+mod describe_configs;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_quorum;
+mod describe_topic_partitions;
+mod describe_transactions;
+mod disk_room;
+mod elect_leaders;
+mod end_txn;
+mod errors;
+#[cfg(test)]
+mod fairness_tests;
+mod fence;
+mod fetch;
+mod find_coordinator;
+mod form;
+mod groups;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod join_group;
+mod leave_group;
+mod list_config_resources;
+mod list_groups;
+mod list_offsets;
+mod list_partition_reassignments;
+mod list_transactions;
+mod long_lists;
+mod metadata;
+mod metadata_told;
+mod nearest;
+mod needs;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+#[cfg(test)]
+mod old_topics_tests;
+mod portions;
+mod produce;
+#[cfg(test)]
+mod quota_tests;
+mod registry;
+mod sasl;
+mod settings;
+mod settings_changed;
+mod settings_told;
+mod several_groups;
+mod sight;
+mod sought;
+mod sync_group;
+#[cfg(test)]
+mod testing;
+mod throttles;
+mod topics;
+mod transactions;
+mod txn_offset_commit;
+mod users;
+mod write_txn_markers;
+
+use core::fmt;
+use core::time::Duration;
+
+use ringmain_access::permissions::Resource;
+use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::Listener;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::kafka::frame::{self, FrameError};
+use ringmain_wire::kafka::{Api, DecodeError, RepairedTexts, Request, RequestHeader, Response};
+
+use crate::host::ShardHost;
+use crate::host::connection::{Connection, Phase};
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::requester::Requester;
+use needs::Needs;
+
+pub use disk_room::DiskRoom;
+pub(crate) use elect_leaders::Electing;
+pub(crate) use form::Form;
+pub(crate) use portions::Portions;
+pub use settings::KafkaSettings;
+pub(crate) use sight::Sight;
+pub(crate) use sought::Seeking;
+
+/// Largest request, in bytes without its size (`socket.request.max.bytes`): Kafka's default, which clients count on. Only produce
+/// requests may be larger than what native clients send.
+pub(crate) const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
+
+/// A request that is being looked at.
+struct Asked<'a> {
+    now: Now,
+    from: &'a Requester,
+    header: RequestHeader<'a>,
+    body: &'a [u8],
+    repaired: RepairedTexts,
+    needs: Needs,
+}
+
+impl Asked<'_> {
+    fn decode<'a, T: Request<'a>>(&'a self) -> Result<T, Closing> {
+        T::decode_repaired(self.body, self.header.version, &self.repaired).map_err(Closing::Malformed)
+    }
+}
+
+/// Why a connection ends: its client speaks something else, or what this broker does not serve. Kafka does the same.
+#[derive(Debug)]
+enum Closing {
+    /// What follows cannot be trusted to be frames.
+    Frame(FrameError),
+    /// Only a produce request may be so large.
+    TooLarge { api: Api, bytes: usize, bytes_max: u32 },
+    /// No request that this codec knows.
+    Malformed(DecodeError),
+    /// An API, or a version of one, that is not advertised.
+    NotServed,
+    /// Anything else, before its client has said who it is.
+    NotLoggedIn,
+    /// The same, after the time for which its last login counts.
+    NotLoggedInAgain,
+    /// Something of a transaction, from a client that was told its versions before there were any.
+    OlderVersions,
+    /// This node lacks the current metadata, and cannot tell whether the client may do that.
+    Fenced,
+}
+
+impl ShardHost {
+    /// Deals with the Kafka frame at the front of `bytes`. `None`: it is not whole yet, or the connection ends.
+    pub(crate) fn take_kafka_frame(
+        &mut self,
+        now: Now,
+        from: &Requester,
+        bytes: &[u8],
+        frame_bytes_max: u32,
+        effects: &mut Effects<Mail>,
+    ) -> Option<(Flow, usize)> {
+        if from.listener == Listener::KafkaTls && from.encryption.is_none() {
+            self.turn_plain_away(now, from, bytes);
+            return None;
+        }
+        let taken = match frame::split(bytes, frame_bytes_max) {
+            Ok(None) => return None,
+            Ok(Some((frame, length))) => {
+                self.handle_kafka_frame(now, from, frame, effects).map(|flow| (flow, length))
+            }
+            Err(error) => Err(Closing::Frame(error)),
+        };
+        taken
+            .inspect_err(|problem| {
+                // Other protocols begin with what cannot be the length of a request.
+                let spoken = if matches!(problem, Closing::Frame(_)) { Speech::of(bytes) } else { None };
+                match spoken {
+                    Some(spoken) => {
+                        self.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Kafka, spoken);
+                    }
+                    None => self.tell_closing(now.mono, from, problem),
+                }
+                self.connections.entry(from.connection).and_modify(Connection::close);
+            })
+            .ok()
+    }
+
+    /// Closes a connection to the port for TLS that is plain. It gets no answer: its client would take the beginning of one for a length.
+    fn turn_plain_away(&mut self, now: Now, from: &Requester, bytes: &[u8]) {
+        if bytes.len() >= KNOWN_BY_BYTES {
+            if let Some(spoken) = Speech::of(bytes) {
+                self.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Tls, spoken);
+            }
+            self.connections.entry(from.connection).and_modify(Connection::close);
+        }
+    }
+
+    /// A client whose request is too large sends it again and again, and hears nothing of why.
+    fn tell_closing(&mut self, now: Mono, from: &Requester, problem: &Closing) {
+        if !problem.is_too_large() {
+            tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
+        } else if let Some(untold) = self.slow_clients.handle_too_large(now) {
+            let client = settings::client_host(from);
+            tracing::warn!(
+                %client,
+                untold,
+                "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
+                 message.max.bytes, franz-go: BrokerMaxWriteBytes)"
+            );
+        }
+    }
+
+    fn handle_kafka_frame(
+        &mut self,
+        now: Now,
+        from: &Requester,
+        frame: &[u8],
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let connection = self.connections.get(&from.connection);
+        if connection.is_some_and(|connection| connection.admission.speaks_bare_sasl) {
+            return Ok(self.handle_bare_sasl(now.mono, from, frame, effects));
+        }
+        let is_stranger = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
+        let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
+        let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
+        if is_stranger && !sasl::is_for_strangers(header.api) {
+            self.tell_nameless(now.mono, from);
+            return Err(Closing::NotLoggedIn);
+        }
+        if is_over && !sasl::is_of_logins(header.api) {
+            return Err(Closing::NotLoggedInAgain);
+        }
+        if self.fence_kafka(now.mono, from, header.api)? {
+            return Ok(Flow::Wait);
+        }
+        let (api, bytes, bytes_max) = (header.api, frame.len(), self.identity.frame_bytes_max);
+        if api != Api::Produce && bytes > bytes_max as usize {
+            return Err(Closing::TooLarge { api, bytes, bytes_max });
+        }
+        let is_admitted = matches!(api, Api::Produce | Api::Fetch) || self.seeking.has_begun(from.connection);
+        if !is_admitted && !self.turns.admit_request(from.connection, bytes) {
+            return Ok(Flow::Wait);
+        }
+        let row = registry::find(header.api).ok_or(Closing::NotServed)?;
+        if self.has_quotas() {
+            self.name_client(from.connection, &header.client_id);
+        }
+        let asked = Asked { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
+        if !row.versions.contains(&asked.header.version) {
+            return self.refuse_version(&asked, row);
+        }
+        match row.needs {
+            Needs::Cluster(_, refuse) if !self.is_permitted(&asked, Resource::CLUSTER) => {
+                refuse(self, &asked)
+            }
+            _ => (row.handle)(self, &asked, effects),
+        }
+    }
+
+    /// Answers a request at once.
+    fn respond<'a, T: Response<'a>>(&mut self, asked: &Asked<'_>, response: &T) -> Flow {
+        let RequestHeader { correlation_id, version, .. } = asked.header;
+        self.answer_at_once(asked.from.connection, response.encode(correlation_id, version).into_bytes());
+        Flow::Next
+    }
+}
+
+impl Closing {
+    fn is_too_large(&self) -> bool {
+        match self {
+            Self::Frame(error) => error.is_size(),
+            Self::TooLarge { .. } => true,
+            Self::Malformed(_)
+            | Self::NotServed
+            | Self::NotLoggedIn
+            | Self::NotLoggedInAgain
+            | Self::Fenced
+            | Self::OlderVersions => false,
+        }
+    }
+}
+
+impl fmt::Display for Closing {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Frame(error) => error.fmt(out),
+            Self::TooLarge { api, bytes, bytes_max } => {
+                write!(out, "a request of {bytes} bytes, the limit is {bytes_max} for {api}")
+            }
+            Self::Malformed(error) => error.fmt(out),
+            Self::OlderVersions => out.write_str("its client has to learn that there are transactions now"),
+            Self::Fenced => out.write_str("this node does not have the current metadata"),
+            Self::NotServed => out.write_str("it asks for what is not advertised"),
+            Self::NotLoggedIn => out.write_str("its client has not logged in"),
+            Self::NotLoggedInAgain => out.write_str("its client has not logged in again in time"),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! OffsetCommit: how far a group is.
+
+use core::time::Duration;
+
+use ringmain_coordinators::groups::{Caller, CommitOffset, CommitOffsets, GroupError, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
+use ringmain_wire::kafka::offset_commit::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+
+use super::form::Kept;
+use super::groups::{Named, Results};
+use super::topics::DENIED;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+impl ShardHost {
+    pub(super) fn kafka_offset_commit(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: OffsetCommitRequest<'_> = asked.decode()?;
+        let refusal = self.refuse_group(asked, request.group_id);
+        let mut named = Named::default();
+        let mut offsets = Vec::new();
+        for topic in &request.topics {
+            let partitions = topic.partitions.iter();
+            let is_denied = refusal.is_none() && !self.is_topic_permitted(asked, topic.name);
+            let refused = is_denied.then_some(DENIED);
+            named.push(topic.name, partitions.clone().map(|part| (part.partition_index, refused)));
+            if is_denied {
+                continue;
+            }
+            offsets.extend(partitions.map(|part| CommitOffset {
+                topic: topic.name.to_owned(),
+                partition: PartitionIndex(part.partition_index.cast_unsigned()),
+                offset: Offset(part.committed_offset),
+                leader_epoch: LeaderEpoch(part.committed_leader_epoch),
+                metadata: part.committed_metadata.unwrap_or_default().to_owned(),
+            }));
+        }
+        if named.is_refused() {
+            return Ok(self.respond(asked, &named.committed(asked.header.version, &Ok(Vec::new()))));
+        }
+        let commit = CommitOffsets {
+            from: Caller {
+                group: request.group_id.to_owned(),
+                member: request.member_id.to_owned(),
+                instance: request.group_instance_id.map(str::to_owned),
+                generation: request.generation_id_or_member_epoch,
+            },
+            // Below 0: as long as the broker keeps them.
+            retention: u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis),
+            offsets,
+        };
+        self.kafka_ask_unless(refusal, asked, Kept::OffsetCommit(named), Request::Commit(commit), effects)
+    }
+}
+
+/// From here on clients know that a group may be gone; before, they join again only if their generation is over.
+const VERSION_OF_NO_GROUP: i16 = 9;
+
+impl Named {
+    pub(super) fn committed(&self, version: i16, results: &Results) -> OffsetCommitResponse<'_> {
+        let is_over = version < VERSION_OF_NO_GROUP && *results == Err(GroupError::UnknownGroup);
+        let results = if is_over { &Err(GroupError::StaleGeneration) } else { results };
+        let mut codes = self.codes(results);
+        let topic = |(name, partitions): &'_ (String, Vec<i32>)| OffsetCommitResponseTopic {
+            name: name.clone().into(),
+            partitions: partitions
+                .iter()
+                .zip(&mut codes)
+                .map(|(&partition_index, error_code)| OffsetCommitResponsePartition {
+                    partition_index,
+                    error_code,
+                })
+                .collect(),
+        };
+        OffsetCommitResponse { topics: self.topics.iter().map(topic).collect(), ..Default::default() }
+    }
+}

@@ -1,0 +1,73 @@
+//! OffsetDelete: offsets of topics that no member reads.
+
+use ringmain_coordinators::groups::{DeleteOffsets, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::offset_delete::{
+    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponse,
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+
+use super::form::Kept;
+use super::groups::{Named, Results, code};
+use super::topics::DENIED;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+impl ShardHost {
+    pub(super) fn kafka_offset_delete(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: OffsetDeleteRequest<'_> = asked.decode()?;
+        let refusal = self.refuse_group(asked, request.group_id);
+        let (mut named, mut partitions) = (Named::default(), Vec::new());
+        for OffsetDeleteRequestTopic { name, partitions: parts } in &request.topics {
+            let is_denied = refusal.is_none() && !self.is_topic_permitted(asked, name);
+            let topic = self.catalog.by_name(name);
+            let refuse = |index: PartitionIndex| {
+                // The coordinator may know of more.
+                let exists =
+                    topic.is_some_and(|topic| index.get() < topic.partitions) || self.may_lack_topics();
+                if is_denied {
+                    Some(DENIED)
+                } else {
+                    (!exists).then_some(KafkaError::UnknownTopicOrPartition)
+                }
+            };
+            let index =
+                |part: &OffsetDeleteRequestPartition| PartitionIndex(part.partition_index.cast_unsigned());
+            named.push(name, parts.iter().map(|part| (part.partition_index, refuse(index(part)))));
+            let asked = parts.iter().map(index).filter(|&index| refuse(index).is_none());
+            partitions.extend(asked.map(|index| ((*name).to_owned(), index)));
+        }
+        let delete = DeleteOffsets { group: request.group_id.to_owned(), partitions };
+        let delete = Request::DeleteOffsets(delete);
+        self.kafka_ask_unless(refusal, asked, Kept::OffsetDelete(named), delete, effects)
+    }
+}
+
+impl Named {
+    pub(super) fn deleted(&self, results: &Results) -> OffsetDeleteResponse<'_> {
+        if results.is_err() {
+            return OffsetDeleteResponse { error_code: code(results), ..Default::default() };
+        }
+        let mut codes = self.codes(results);
+        let topic = |(name, partitions): &'_ (String, Vec<i32>)| OffsetDeleteResponseTopic {
+            name: name.clone().into(),
+            partitions: partitions
+                .iter()
+                .zip(&mut codes)
+                .map(|(&partition_index, error_code)| OffsetDeleteResponsePartition {
+                    partition_index,
+                    error_code,
+                })
+                .collect(),
+        };
+        OffsetDeleteResponse { topics: self.topics.iter().map(topic).collect(), ..Default::default() }
+    }
+}

@@ -1,0 +1,242 @@
+//! OffsetFetch: how far groups are.
+
+use std::collections::BTreeSet;
+
+use ringmain_coordinators::groups::{Committed, FetchOffsets, GroupError, Request, TopicOffsets};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
+    OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
+    OffsetFetchResponseTopics,
+};
+
+use super::form::Kept;
+use super::groups::{Named, code_of};
+use super::several_groups::Wish;
+use super::sight::Sight;
+use super::topics::DENIED;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// From here on there is room for an error of the whole group.
+const VERSION_OF_ERRORS: i16 = 2;
+/// From here on a request may name several groups.
+const VERSION_OF_MANY: i16 = 8;
+
+impl ShardHost {
+    pub(super) fn kafka_offset_fetch(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: OffsetFetchRequest<'_> = asked.decode()?;
+        let wants_stable = request.require_stable;
+        if asked.header.version < VERSION_OF_MANY {
+            let topics = request
+                .topics
+                .as_ref()
+                .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+            let fetch =
+                FetchOffsets { group: request.group_id.to_owned(), topics, member: None, wants_stable };
+            let names_topics = request.topics.is_some();
+            let mut named = Named::default();
+            for topic in request.topics.iter().flatten().filter(|_| asked.header.version < VERSION_OF_ERRORS)
+            {
+                named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
+            }
+            let kept = Kept::OffsetFetch { named, names_topics };
+            return self.kafka_ask_group(asked, kept, Request::FetchOffsets(fetch), effects);
+        }
+        let fetch = |group: &OffsetFetchRequestGroup<'_>| {
+            let topics = group
+                .topics
+                .as_ref()
+                .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+            let member = group.member_id.filter(|_| group.member_epoch >= 0);
+            let member = member.map(|member| (member.to_owned(), group.member_epoch));
+            FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
+        };
+        // Tools ask for all that thousands of groups have.
+        let says_which = |group: &OffsetFetchRequestGroup<'_>| {
+            wants_stable || group.topics.is_some() || group.member_id.is_some()
+        };
+        let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
+        let wish = Wish::FetchOffsets(which.map(|(place, group)| (place, fetch(group))).collect());
+        let groups = request.groups.iter().map(|group| group.group_id.to_owned());
+        self.kafka_ask_about_groups(asked, wish, false, groups, effects)
+    }
+}
+
+/// Partitions by topic, each once.
+fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, Vec<PartitionIndex>)> {
+    let mut answered = BTreeSet::new();
+    let of = |(name, indexes): (&'a str, &'a [i32])| {
+        let indexes = indexes.iter().filter(|&&index| answered.insert((name, index)));
+        (name.to_owned(), indexes.map(|index| PartitionIndex(index.cast_unsigned())).collect())
+    };
+    topics.map(of).collect()
+}
+
+/// What a client is told of the topics of a group.
+#[derive(Clone, Copy)]
+pub(super) struct Seen<'a> {
+    pub(super) sight: Sight<'a>,
+    /// It has named them, and hears of each that it may not know of that this is so. Where it wants all, those are left out.
+    pub(super) names_topics: bool,
+}
+
+impl Seen<'_> {
+    /// The topics that are told, each with whether it is hidden.
+    fn topics(self, topics: &[TopicOffsets]) -> impl Iterator<Item = (&TopicOffsets, bool)> {
+        let seen = topics.iter().map(move |topic| (topic, !self.sight.shows_topic(&topic.topic)));
+        seen.filter(move |(_, is_hidden)| self.names_topics || !is_hidden)
+    }
+}
+
+/// The answer where a request names one group.
+pub(super) fn response<'a>(
+    named: &'a Named,
+    topics: Result<&'a Vec<TopicOffsets>, &GroupError>,
+    seen: Seen<'_>,
+) -> OffsetFetchResponse<'a> {
+    match topics {
+        Ok(topics) => {
+            OffsetFetchResponse { topics: seen.topics(topics).map(topic).collect(), ..Default::default() }
+        }
+        Err(error) => OffsetFetchResponse {
+            error_code: fetch_code(error),
+            topics: named.topics.iter().map(|named| refused(named, fetch_code(error))).collect(),
+            ..Default::default()
+        },
+    }
+}
+
+/// The code that makes a client do what the reason calls for, here: Java consumers of before 3.9 throw at their application when the
+/// answer to this request says that the coordinator is not available. Told that it is another one, they look for it and ask again.
+fn fetch_code(error: &GroupError) -> KafkaError {
+    match error {
+        GroupError::Unavailable => KafkaError::NotCoordinator,
+        error => code_of(error),
+    }
+}
+
+fn refused((name, partitions): &(String, Vec<i32>), error_code: KafkaError) -> OffsetFetchResponseTopic<'_> {
+    let partition = |&partition_index: &i32| OffsetFetchResponsePartition {
+        partition_index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some("".into()),
+        error_code,
+    };
+    OffsetFetchResponseTopic {
+        name: name.as_str().into(),
+        partitions: partitions.iter().map(partition).collect(),
+    }
+}
+
+fn topic<'a>((offsets, is_hidden): (&'a TopicOffsets, bool)) -> OffsetFetchResponseTopic<'a> {
+    let partition = |(index, committed): &'a (PartitionIndex, Option<Committed>)| {
+        let ((committed_offset, committed_leader_epoch, metadata), error_code) =
+            told(committed.as_ref(), refusal(offsets, *index, is_hidden));
+        OffsetFetchResponsePartition {
+            partition_index: index.0.cast_signed(),
+            committed_offset,
+            committed_leader_epoch,
+            metadata: Some(metadata.into()),
+            error_code,
+        }
+    };
+    OffsetFetchResponseTopic {
+        name: offsets.topic.as_str().into(),
+        partitions: offsets.partitions.iter().map(partition).collect(),
+    }
+}
+
+/// The same for one of several groups.
+pub(super) fn group<'a>(
+    name: &'a str,
+    result: Result<&'a Vec<TopicOffsets>, &GroupError>,
+    seen: Seen<'_>,
+) -> OffsetFetchResponseGroup<'a> {
+    let partition =
+        |(index, committed): &'a (PartitionIndex, Option<Committed>), offsets: &TopicOffsets, is_hidden| {
+            let ((committed_offset, committed_leader_epoch, metadata), error_code) =
+                told(committed.as_ref(), refusal(offsets, *index, is_hidden));
+            OffsetFetchResponsePartitions {
+                partition_index: index.0.cast_signed(),
+                committed_offset,
+                committed_leader_epoch,
+                metadata: Some(metadata.into()),
+                error_code,
+            }
+        };
+    let topic = |(offsets, is_hidden): (&'a TopicOffsets, bool)| OffsetFetchResponseTopics {
+        name: offsets.topic.as_str().into(),
+        partitions: offsets
+            .partitions
+            .iter()
+            .map(|committed| partition(committed, offsets, is_hidden))
+            .collect(),
+    };
+    OffsetFetchResponseGroup {
+        group_id: name.into(),
+        error_code: result.err().map_or(KafkaError::None, fetch_code),
+        topics: result.map(|topics| seen.topics(topics).map(topic).collect()).unwrap_or_default(),
+    }
+}
+
+/// Why a client is not told an offset.
+fn refusal(offsets: &TopicOffsets, index: PartitionIndex, is_hidden: bool) -> Option<KafkaError> {
+    if is_hidden {
+        Some(DENIED)
+    } else {
+        offsets.unstable.contains(&index).then_some(KafkaError::UnstableOffsetCommit)
+    }
+}
+
+/// Offset, leader epoch and metadata, -1 where nothing was committed, and what is wrong.
+fn told(committed: Option<&Committed>, refusal: Option<KafkaError>) -> ((i64, i32, &str), KafkaError) {
+    match committed.filter(|_| refusal.is_none()) {
+        None => ((-1, -1, ""), refusal.unwrap_or(KafkaError::None)),
+        Some(committed) => {
+            let offset = (committed.offset.get(), committed.leader_epoch.get(), &*committed.metadata);
+            (offset, KafkaError::None)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_access::login::Demand;
+    use ringmain_metadata::catalog::Catalog;
+    use ringmain_shard::event::{ConnectionId, Listener};
+
+    use super::*;
+    use crate::host::permissions::Judge;
+    use crate::host::requester::Requester;
+
+    #[test]
+    fn a_consumer_looks_for_another_coordinator_where_this_one_cannot_read_its_log() {
+        let mut named = Named::default();
+        named.push("orders", [(0, None)].into_iter());
+        let (catalog, connection) = (Catalog::default(), ConnectionId { slot: 0, generation: 0 });
+        let from = Requester {
+            connection,
+            listener: Listener::Kafka,
+            ends: None,
+            encryption: None,
+            user: None,
+            is_node_itself: false,
+        };
+        let sight = Sight::new(Judge::new(&catalog, Demand::Off), &from);
+        let (seen, refusal) = (Seen { sight, names_topics: true }, GroupError::Unavailable);
+        assert_eq!(group("billing", Err(&refusal), seen).error_code, KafkaError::NotCoordinator);
+        let response = response(&named, Err(&refusal), seen);
+        assert_eq!(response.error_code, KafkaError::NotCoordinator);
+        assert_eq!(response.topics[0].partitions[0].error_code, KafkaError::NotCoordinator);
+    }
+}

@@ -1,0 +1,430 @@
+//! What is served, in which versions, to whom, by whom, and whether it is audited: one row an API. ApiVersions tells nothing else.
+
+use core::ops::RangeInclusive;
+
+use ringmain_access::permissions::Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::Api;
+
+use super::needs::{self, Needs};
+use super::{Asked, Closing, acls, alter_client_quotas, alter_replica_log_dirs, elect_leaders, users};
+use crate::host::ShardHost;
+use crate::host::audit::Impact::{self, Audited, ReadOnly, Traffic};
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+type Handler = fn(&mut ShardHost, &Asked<'_>, &mut Effects<Mail>) -> Result<Flow, Closing>;
+
+/// An API that is served.
+pub(super) struct Row {
+    pub(super) api: Api,
+    /// Those of Kafka 4.1, unless a comment says why not.
+    pub(super) versions: RangeInclusive<i16>,
+    pub(super) needs: Needs,
+    impact: Impact,
+    pub(super) handle: Handler,
+}
+
+/// All of them, by key.
+pub(super) const ROWS: &[Row] = &[
+    // Version 13 goes by topic ids.
+    Row {
+        api: Api::Produce,
+        versions: 3..=12,
+        needs: Needs::Topics(Write),
+        impact: Traffic,
+        handle: ShardHost::kafka_produce,
+    },
+    Row {
+        api: Api::Fetch,
+        versions: 4..=18,
+        needs: Needs::Topics(Read),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_fetch,
+    },
+    Row {
+        api: Api::ListOffsets,
+        versions: 1..=10,
+        needs: Needs::Topics(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_list_offsets,
+    },
+    Row {
+        api: Api::Metadata,
+        versions: 0..=13,
+        needs: Needs::Topics(Describe),
+        impact: Audited,
+        handle: ShardHost::kafka_metadata,
+    },
+    // From version 10 on they go by topic ids.
+    Row {
+        api: Api::OffsetCommit,
+        versions: 2..=9,
+        needs: Needs::GroupsAndTopics(Read, Read),
+        impact: Audited,
+        handle: ShardHost::kafka_offset_commit,
+    },
+    Row {
+        api: Api::OffsetFetch,
+        versions: 1..=9,
+        needs: Needs::GroupsAndTopics(Describe, Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_offset_fetch,
+    },
+    Row {
+        api: Api::FindCoordinator,
+        versions: 0..=6,
+        needs: Needs::Each(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_find_coordinator,
+    },
+    Row {
+        api: Api::JoinGroup,
+        versions: 0..=9,
+        needs: Needs::Groups(Read),
+        impact: Traffic,
+        handle: ShardHost::kafka_join_group,
+    },
+    Row {
+        api: Api::Heartbeat,
+        versions: 0..=4,
+        needs: Needs::Groups(Read),
+        impact: Traffic,
+        handle: ShardHost::kafka_heartbeat,
+    },
+    Row {
+        api: Api::LeaveGroup,
+        versions: 0..=5,
+        needs: Needs::Groups(Read),
+        impact: Audited,
+        handle: ShardHost::kafka_leave_group,
+    },
+    Row {
+        api: Api::SyncGroup,
+        versions: 0..=5,
+        needs: Needs::Groups(Read),
+        impact: Traffic,
+        handle: ShardHost::kafka_sync_group,
+    },
+    Row {
+        api: Api::DescribeGroups,
+        versions: 0..=6,
+        needs: Needs::Groups(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_groups,
+    },
+    // Who may describe the cluster sees all groups.
+    Row {
+        api: Api::ListGroups,
+        versions: 0..=5,
+        needs: Needs::Groups(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_list_groups,
+    },
+    Row {
+        api: Api::SaslHandshake,
+        versions: 0..=1,
+        needs: Needs::Nothing,
+        impact: ReadOnly,
+        handle: ShardHost::kafka_sasl_handshake,
+    },
+    // Clients of Kafka 4.4 begin with version 5.
+    Row {
+        api: Api::ApiVersions,
+        versions: 0..=5,
+        needs: Needs::Nothing,
+        impact: ReadOnly,
+        handle: ShardHost::kafka_api_versions,
+    },
+    Row {
+        api: Api::CreateTopics,
+        versions: 2..=7,
+        needs: Needs::TopicsOrCluster(Create, Create),
+        impact: Audited,
+        handle: ShardHost::kafka_create_topics,
+    },
+    Row {
+        api: Api::DeleteTopics,
+        versions: 1..=6,
+        needs: Needs::TopicsOrCluster(Delete, Delete),
+        impact: Audited,
+        handle: ShardHost::kafka_delete_topics,
+    },
+    Row {
+        api: Api::DeleteRecords,
+        versions: 0..=2,
+        needs: Needs::Topics(Delete),
+        impact: Audited,
+        handle: ShardHost::kafka_delete_records,
+    },
+    // Write on any topic at all, or IdempotentWrite of the cluster, is enough.
+    Row {
+        api: Api::InitProducerId,
+        versions: 0..=5,
+        needs: Needs::Each(Write),
+        impact: Audited,
+        handle: ShardHost::kafka_init_producer_id,
+    },
+    Row {
+        api: Api::OffsetForLeaderEpoch,
+        versions: 2..=4,
+        needs: Needs::TopicsOrCluster(Describe, ClusterAction),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_offset_for_leader_epoch,
+    },
+    // Later versions are for Kafka's brokers among themselves.
+    Row {
+        api: Api::AddPartitionsToTxn,
+        versions: 0..=3,
+        needs: Needs::Transaction(Write),
+        impact: Traffic,
+        handle: ShardHost::kafka_add_partitions_to_txn,
+    },
+    Row {
+        api: Api::AddOffsetsToTxn,
+        versions: 0..=4,
+        needs: Needs::Transaction(Read),
+        impact: Traffic,
+        handle: ShardHost::kafka_add_offsets_to_txn,
+    },
+    Row {
+        api: Api::EndTxn,
+        versions: 0..=5,
+        needs: Needs::Transaction(Write),
+        impact: Traffic,
+        handle: ShardHost::kafka_end_txn,
+    },
+    // ClusterAction of the cluster is enough, too.
+    Row {
+        api: Api::WriteTxnMarkers,
+        versions: 1..=1,
+        needs: Needs::Each(Alter),
+        impact: Audited,
+        handle: ShardHost::kafka_write_txn_markers,
+    },
+    Row {
+        api: Api::TxnOffsetCommit,
+        versions: 0..=5,
+        needs: Needs::Transaction(Read),
+        impact: Audited,
+        handle: ShardHost::kafka_txn_offset_commit,
+    },
+    Row {
+        api: Api::DescribeAcls,
+        versions: 1..=3,
+        needs: Needs::Cluster(Describe, needs::refuse_acls),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_acls,
+    },
+    Row {
+        api: Api::CreateAcls,
+        versions: 1..=3,
+        needs: Needs::Cluster(Alter, acls::refuse_creations),
+        impact: Audited,
+        handle: ShardHost::kafka_create_acls,
+    },
+    Row {
+        api: Api::DeleteAcls,
+        versions: 1..=3,
+        needs: Needs::Cluster(Alter, acls::refuse_deletions),
+        impact: Audited,
+        handle: ShardHost::kafka_delete_acls,
+    },
+    Row {
+        api: Api::DescribeConfigs,
+        versions: 1..=4,
+        needs: Needs::Each(DescribeConfigs),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_configs,
+    },
+    Row {
+        api: Api::AlterConfigs,
+        versions: 0..=2,
+        needs: Needs::Each(AlterConfigs),
+        impact: Audited,
+        handle: ShardHost::kafka_alter_configs,
+    },
+    Row {
+        api: Api::AlterReplicaLogDirs,
+        versions: 1..=2,
+        needs: Needs::Cluster(Alter, alter_replica_log_dirs::refuse),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_alter_replica_log_dirs,
+    },
+    Row {
+        api: Api::DescribeLogDirs,
+        versions: 1..=4,
+        needs: Needs::Cluster(Describe, needs::refuse_log_dirs),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_log_dirs,
+    },
+    Row {
+        api: Api::SaslAuthenticate,
+        versions: 0..=2,
+        needs: Needs::Nothing,
+        impact: ReadOnly,
+        handle: ShardHost::kafka_sasl_authenticate,
+    },
+    Row {
+        api: Api::CreatePartitions,
+        versions: 0..=3,
+        needs: Needs::Topics(Alter),
+        impact: Audited,
+        handle: ShardHost::kafka_create_partitions,
+    },
+    Row {
+        api: Api::DeleteGroups,
+        versions: 0..=2,
+        needs: Needs::Groups(Delete),
+        impact: Audited,
+        handle: ShardHost::kafka_delete_groups,
+    },
+    Row {
+        api: Api::ElectLeaders,
+        versions: 0..=2,
+        needs: Needs::Cluster(Alter, elect_leaders::refuse),
+        impact: Audited,
+        handle: ShardHost::kafka_elect_leaders,
+    },
+    Row {
+        api: Api::IncrementalAlterConfigs,
+        versions: 0..=1,
+        needs: Needs::Each(AlterConfigs),
+        impact: Audited,
+        handle: ShardHost::kafka_incremental_alter_configs,
+    },
+    Row {
+        api: Api::AlterPartitionReassignments,
+        versions: 0..=1,
+        needs: Needs::Cluster(Alter, needs::refuse_moves),
+        impact: Audited,
+        handle: ShardHost::kafka_alter_partition_reassignments,
+    },
+    Row {
+        api: Api::ListPartitionReassignments,
+        versions: 0..=0,
+        needs: Needs::Cluster(Describe, needs::refuse_reassignments),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_list_partition_reassignments,
+    },
+    Row {
+        api: Api::OffsetDelete,
+        versions: 0..=0,
+        needs: Needs::GroupsAndTopics(Delete, Read),
+        impact: Audited,
+        handle: ShardHost::kafka_offset_delete,
+    },
+    Row {
+        api: Api::DescribeClientQuotas,
+        versions: 0..=1,
+        needs: Needs::Cluster(DescribeConfigs, needs::refuse_quotas),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_quotas,
+    },
+    Row {
+        api: Api::AlterClientQuotas,
+        versions: 0..=1,
+        needs: Needs::Cluster(AlterConfigs, alter_client_quotas::refuse),
+        impact: Audited,
+        handle: ShardHost::kafka_alter_quotas,
+    },
+    Row {
+        api: Api::DescribeUserScramCredentials,
+        versions: 0..=0,
+        needs: Needs::Cluster(Describe, needs::refuse_users),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_users,
+    },
+    Row {
+        api: Api::AlterUserScramCredentials,
+        versions: 0..=0,
+        needs: Needs::Cluster(Alter, users::refuse),
+        impact: Audited,
+        handle: ShardHost::kafka_alter_users,
+    },
+    Row {
+        api: Api::DescribeQuorum,
+        versions: 0..=2,
+        needs: Needs::Cluster(Describe, needs::refuse_quorum),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_quorum,
+    },
+    Row {
+        api: Api::DescribeCluster,
+        versions: 0..=2,
+        needs: Needs::Nothing,
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_cluster,
+    },
+    Row {
+        api: Api::DescribeProducers,
+        versions: 0..=0,
+        needs: Needs::Topics(Read),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_producers,
+    },
+    Row {
+        api: Api::DescribeTransactions,
+        versions: 0..=0,
+        needs: Needs::Each(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_transactions,
+    },
+    Row {
+        api: Api::ListTransactions,
+        versions: 0..=2,
+        needs: Needs::Each(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_list_transactions,
+    },
+    Row {
+        api: Api::ConsumerGroupHeartbeat,
+        versions: 0..=1,
+        needs: Needs::GroupsAndTopics(Read, Describe),
+        impact: Traffic,
+        handle: ShardHost::kafka_consumer_group_heartbeat,
+    },
+    Row {
+        api: Api::ConsumerGroupDescribe,
+        versions: 0..=1,
+        needs: Needs::GroupsAndTopics(Describe, Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_consumer_group_describe,
+    },
+    Row {
+        api: Api::ListConfigResources,
+        versions: 0..=1,
+        needs: Needs::Cluster(DescribeConfigs, needs::refuse_config_resources),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_list_config_resources,
+    },
+    Row {
+        api: Api::DescribeTopicPartitions,
+        versions: 0..=0,
+        needs: Needs::Topics(Describe),
+        impact: ReadOnly,
+        handle: ShardHost::kafka_describe_topic_partitions,
+    },
+];
+
+// An API that needs a permission to change something does not compile unless it is audited.
+const _: () = {
+    let mut index = 0;
+    while index < ROWS.len() {
+        let Row { api, needs, impact, .. } = &ROWS[index];
+        // A broker has one log directory, so that request has nothing to change.
+        let is_exempt = matches!(api, Api::AlterReplicaLogDirs);
+        assert!(!needs.is_to_change() || is_exempt || matches!(impact, Audited));
+        index += 1;
+    }
+};
+
+/// The row of an API, if it is served.
+pub(super) fn find(api: Api) -> Option<&'static Row> {
+    ROWS.iter().find(|row| row.api == api)
+}
+
+#[cfg(test)]
+mod tests;

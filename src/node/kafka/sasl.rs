@@ -1,0 +1,452 @@
+//! SaslHandshake and SaslAuthenticate: Kafka clients say who they are.
+//!
+//! With version 0 of the handshake, the messages of the login come as they are, each behind its length.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use ringmain_access::login::{Demand, Step, Way};
+use ringmain_access::scram::Refusal;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
+use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
+
+use super::form::{Form, Kept};
+use super::{Asked, Closing};
+use crate::host::connection::{AnswerKey, Connection};
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::requester::Requester;
+use crate::host::{ShardHost, reply};
+
+/// What every client is told whose login fails, whatever is wrong.
+const FAILED: &str = "Authentication failed: Invalid username or password";
+
+/// Whether it is served to those who have to log in.
+pub(super) const fn is_for_strangers(api: Api) -> bool {
+    matches!(api, Api::ApiVersions) || is_of_logins(api)
+}
+
+/// Whether it is only there where clients can log in.
+pub(super) const fn is_of_logins(api: Api) -> bool {
+    matches!(api, Api::SaslHandshake | Api::SaslAuthenticate)
+}
+
+impl ShardHost {
+    pub(super) fn kafka_sasl_handshake(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        if self.login_desk.logins.demand == Demand::Off {
+            return Err(Closing::NotServed);
+        }
+        let request: SaslHandshakeRequest<'_> = asked.decode()?;
+        let offered = || Way::offered(asked.from.is_encrypted());
+        let way = offered().find(|(name, _)| *name == request.mechanism).map(|(_, way)| way);
+        let error_code = match way {
+            None => KafkaError::UnsupportedSaslMechanism,
+            Some(way) if self.begin_login(asked.now.mono, asked.from, way) => KafkaError::None,
+            Some(_) => KafkaError::IllegalSaslState,
+        };
+        let mechanisms = offered().map(|(name, _)| name.into()).collect();
+        let flow = self.respond(asked, &SaslHandshakeResponse { error_code, mechanisms });
+        if way.is_none() {
+            self.dismiss(asked.now.mono, asked.from.connection);
+        } else if error_code == KafkaError::None
+            && asked.header.version == 0
+            && let Some(connection) = self.connections.get_mut(&asked.from.connection)
+        {
+            connection.admission.speaks_bare_sasl = true;
+        }
+        Ok(flow)
+    }
+
+    pub(super) fn kafka_sasl_authenticate(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        if self.login_desk.logins.demand == Demand::Off {
+            return Err(Closing::NotServed);
+        }
+        let request: SaslAuthenticateRequest<'_> = asked.decode()?;
+        let has_begun = self
+            .connections
+            .get(&asked.from.connection)
+            .is_some_and(|connection| connection.admission.login.way().is_some());
+        if !has_begun {
+            let response = SaslAuthenticateResponse {
+                error_code: KafkaError::IllegalSaslState,
+                error_message: Some("SaslAuthenticate request received after successful authentication, or before SaslHandshake".into()),
+                ..Default::default()
+            };
+            return Ok(self.respond(asked, &response));
+        }
+        match self.go_on_with_login(asked.now.mono, asked.from, request.auth_bytes) {
+            Ok(Step::Challenge(message)) => {
+                let auth_bytes = message.as_bytes();
+                Ok(self.respond(asked, &SaslAuthenticateResponse { auth_bytes, ..Default::default() }))
+            }
+            Ok(Step::Known(_, message)) => Ok(self.respond(asked, &self.known(message.as_bytes()))),
+            Ok(Step::Check(check)) => {
+                self.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
+                Ok(Flow::Next)
+            }
+            // Clients come back when nobody answers, and give up for good on a refusal.
+            Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
+            Err(_) => {
+                let flow = self.respond(asked, &refused());
+                self.dismiss(asked.now.mono, asked.from.connection);
+                Ok(flow)
+            }
+        }
+    }
+
+    /// What a client is told that has logged in: also when it has to do so again.
+    fn known<'a>(&self, auth_bytes: &'a [u8]) -> SaslAuthenticateResponse<'a> {
+        let lifetime = self.login_desk.logins.lifetime.unwrap_or_default();
+        let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
+        SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }
+    }
+
+    /// A message of a login without a request around it.
+    pub(super) fn handle_bare_sasl(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        message: &[u8],
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let answer = match self.go_on_with_login(now, from, message) {
+            Ok(Step::Challenge(answer) | Step::Known(_, answer)) => bare(answer.as_bytes()),
+            Ok(Step::Check(check)) => {
+                let kept = Kept::Login { is_bare: true };
+                let form = Form { version: 0, correlation_id: 0, kept };
+                self.check_password(from, reply::Form::Kafka(form), check, effects);
+                return Flow::Next;
+            }
+            // There is no way to say it.
+            Err(_) => {
+                self.connections.entry(from.connection).and_modify(Connection::close);
+                return Flow::Next;
+            }
+        };
+        self.answer_at_once(from.connection, answer);
+        Flow::Next
+    }
+
+    /// A password that was sent as it is has been checked.
+    pub(crate) fn answer_kafka_login(
+        &mut self,
+        now: Mono,
+        key: AnswerKey,
+        form: Form,
+        known: Result<(), Refusal>,
+    ) {
+        let Kept::Login { is_bare } = form.kept else { unreachable!("only logins wait for that") };
+        match known {
+            Ok(()) if is_bare => self.answer_own(key, bare(&[])),
+            Ok(()) => self.answer_own(key, form.encode(&self.known(&[]))),
+            Err(refusal) if !is_bare && refusal != Refusal::NotNow => {
+                self.answer_own(key, form.encode(&refused()));
+            }
+            // There is no way to say it, or nothing to say.
+            Err(_) => self.answer(key, Vec::new()),
+        }
+        if known.is_err() {
+            self.dismiss(now, key.connection);
+        }
+    }
+}
+
+fn refused() -> SaslAuthenticateResponse<'static> {
+    SaslAuthenticateResponse {
+        error_code: KafkaError::SaslAuthenticationFailed,
+        error_message: Some(FAILED.into()),
+        ..Default::default()
+    }
+}
+
+/// A message behind its length.
+fn bare(message: &[u8]) -> Bytes {
+    let mut bytes = BytesMut::with_capacity(4 + message.len());
+    bytes.put_u32(u32::try_from(message.len()).expect("messages are short"));
+    bytes.put_slice(message);
+    bytes.freeze()
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_access::certificates::UserRules;
+    use ringmain_access::login::Logins;
+    use ringmain_access::scram::Credentials;
+    use ringmain_access::users::{Secret, User};
+    use ringmain_access::vouching::Voucher;
+    use ringmain_client::scram::{AwaitsChallenge, Mechanism};
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::{ConnectionId, Encryption, Ends, Listener};
+    use ringmain_tls::issue::{Authority, Holder};
+    use ringmain_wire::ids::TimestampMs;
+    use ringmain_wire::kafka::frame;
+    use ringmain_wire::kafka::list_groups::ListGroupsRequest;
+    use rustls::pki_types::CertificateDer;
+    use rustls::pki_types::pem::PemObject;
+
+    use super::*;
+    use crate::host::testing::TestNode;
+    use crate::kafka::testing::Client;
+
+    /// A client of a node that demands a login, and has a user.
+    fn client() -> Client {
+        let (mut client, voucher) = (Client::new(1), Voucher::new([9; 32]));
+        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(voucher.clone());
+        client.node = TestNode::new(2, |host| host.with_logins(logins()));
+        let mechanism = Mechanism::Sha512;
+        let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
+        let user = User { is_super: true, logins: [(mechanism, kept)].into() };
+        client.node.apply(&Change::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
+        client
+    }
+
+    fn choose(client: &mut Client, connection: ConnectionId, version: i16, mechanism: &str) -> KafkaError {
+        client.send(connection, version, &SaslHandshakeRequest { mechanism });
+        let answer = client.answer(connection, version).expect("it is answered at once");
+        answer.read::<SaslHandshakeResponse<'_>>().error_code
+    }
+
+    fn say(client: &mut Client, connection: ConnectionId, auth_bytes: &[u8]) -> Result<Vec<u8>, KafkaError> {
+        client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes });
+        let answer = client.answer(connection, 2).expect("it is answered at once");
+        let response: SaslAuthenticateResponse<'_> = answer.read();
+        if response.error_code == KafkaError::None {
+            Ok(response.auth_bytes.to_vec())
+        } else {
+            Err(response.error_code)
+        }
+    }
+
+    fn scram(
+        client: &mut Client,
+        connection: ConnectionId,
+        user: &str,
+        password: &str,
+    ) -> Result<(), KafkaError> {
+        assert_eq!(choose(client, connection, 1, "SCRAM-SHA-512"), KafkaError::None);
+        let begun = AwaitsChallenge::new(Mechanism::Sha512, user, password.as_bytes(), "nonce".to_owned());
+        let challenge = say(client, connection, begun.message().as_bytes())?;
+        let (begun, proof) = begun.handle_challenge(&challenge).unwrap();
+        begun.handle_outcome(&say(client, connection, proof.as_bytes())?).unwrap();
+        Ok(())
+    }
+
+    fn is_served(client: &mut Client, connection: ConnectionId) -> bool {
+        client.send(connection, 4, &ListGroupsRequest::default());
+        client.answer(connection, 4).is_some()
+    }
+
+    #[test]
+    fn clients_are_served_once_they_have_logged_in() {
+        let mut client = client();
+        let stranger = client.node.connect(0, Listener::Kafka);
+        assert!(!is_served(&mut client, stranger) && client.node.is_closed(stranger));
+        let known = client.node.connect(0, Listener::Kafka);
+        assert_eq!(scram(&mut client, known, "ann", "pencil"), Ok(()));
+        assert!(is_served(&mut client, known));
+        assert_eq!(
+            choose(&mut client, known, 1, "SCRAM-SHA-512"),
+            KafkaError::IllegalSaslState,
+            "once is enough"
+        );
+        for (user, password) in [("ann", "pen"), ("bob", "pencil")] {
+            let other = client.node.connect(0, Listener::Kafka);
+            assert_eq!(scram(&mut client, other, user, password), Err(KafkaError::SaslAuthenticationFailed));
+            assert!(!client.node.is_closed(other), "it is to hear of it first");
+            assert!(!is_served(&mut client, other));
+            client.node.pass(Duration::from_millis(100));
+            assert!(client.node.is_closed(other));
+        }
+    }
+
+    /// Sends ann's password from `host` on a new connection, without waiting for the result.
+    fn attempt(client: &mut Client, shard: usize, host: u8, mechanism: &str, password: &str) -> ConnectionId {
+        let ends = Ends { local: ([127, 0, 0, 1], 9093).into(), remote: ([127, 0, 0, host], 40_000).into() };
+        let connection = client.node.accept_at(shard, Listener::KafkaTls, ends, Some(Encryption::default()));
+        assert_eq!(choose(client, connection, 1, mechanism), KafkaError::None);
+        let message = if mechanism == "PLAIN" {
+            format!("\0ann\0{password}")
+        } else {
+            let begun =
+                AwaitsChallenge::new(Mechanism::Sha512, "ann", password.as_bytes(), "nonce".to_owned());
+            let challenge = say(client, connection, begun.message().as_bytes()).unwrap();
+            begun.handle_challenge(&challenge).unwrap().1
+        };
+        client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: message.as_bytes() });
+        connection
+    }
+
+    fn result(client: &mut Client, connection: ConnectionId) -> Option<KafkaError> {
+        client.answer(connection, 2).map(|answer| answer.read::<SaslAuthenticateResponse<'_>>().error_code)
+    }
+
+    #[test]
+    fn parallel_guesses_on_all_shards_share_one_limit_and_lock_no_other_address_out() {
+        for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+            let mut client = client();
+            let guesses: Vec<_> =
+                (0..60).map(|it| attempt(&mut client, it % 2, 2, mechanism, "pen")).collect();
+            let lucky = attempt(&mut client, 0, 2, mechanism, "pencil");
+            let owner = attempt(&mut client, 0, 3, mechanism, "pencil");
+            assert_eq!(result(&mut client, owner), Some(KafkaError::None));
+            let refused = |client: &mut Client| guesses.iter().filter_map(|&it| result(client, it)).count();
+            assert_eq!(refused(&mut client), 5, "{mechanism}: the first few at once");
+            client.node.pass(Duration::from_secs(2));
+            assert_eq!(refused(&mut client), 2, "{mechanism}: then one a second");
+            client.node.pass(Duration::from_secs(7));
+            assert_eq!(refused(&mut client), 43, "{mechanism}: the last ten were not checked");
+            assert_eq!(result(&mut client, lucky), None, "{mechanism}: nor was this one");
+            assert!(guesses.iter().chain([&lucky]).all(|&it| client.node.is_closed(it)));
+            let later = attempt(&mut client, 0, 2, mechanism, "pencil");
+            assert_eq!(result(&mut client, later), Some(KafkaError::None));
+        }
+    }
+
+    #[test]
+    fn a_password_change_ends_the_sessions_of_its_user_and_other_changes_do_not() {
+        let mut client = client();
+        let connection = client.node.connect(1, Listener::Kafka);
+        assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
+        let set = |user| Change::SetUser { name: "ann".to_owned(), user, secret: Secret::default() };
+        let ann = client.node.shard(0).catalog.users().get("ann").unwrap().clone();
+        client.node.apply(&set(User { is_super: false, ..ann }));
+        assert!(is_served(&mut client, connection));
+        let new = Credentials::of_password(Mechanism::Sha512, "chalk", b"salt".to_vec(), 4_096).unwrap();
+        client.node.apply(&set(User { is_super: false, logins: [(Mechanism::Sha512, new)].into() }));
+        assert!(client.node.is_closed(connection));
+    }
+
+    #[test]
+    fn passwords_are_shown_on_encrypted_connections_alone() {
+        let mut client = client();
+        let plain = client.node.connect(0, Listener::Kafka);
+        assert_eq!(choose(&mut client, plain, 1, "PLAIN"), KafkaError::UnsupportedSaslMechanism);
+        for (password, is_right) in [("pencil", true), ("pen", false)] {
+            let encrypted = client.node.connect(0, Listener::KafkaTls);
+            assert_eq!(choose(&mut client, encrypted, 1, "PLAIN"), KafkaError::None);
+            let message = format!("\0ann\0{password}");
+            assert_eq!(say(&mut client, encrypted, message.as_bytes()).is_ok(), is_right);
+            assert_eq!(is_served(&mut client, encrypted), is_right);
+        }
+    }
+
+    #[test]
+    fn clients_log_in_again_in_time_or_are_cut_off() {
+        let mut client = client();
+        let lifetime = Duration::from_secs(60);
+        client.node.shard_mut(0).login_desk.logins =
+            Logins::new(Demand::Required, &[7; 32]).with_lifetime(Some(lifetime));
+        let [renewed, forgetful] = [0; 2].map(|shard| client.node.connect(shard, Listener::Kafka));
+        for connection in [renewed, forgetful] {
+            assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
+        }
+        let again = choose(&mut client, renewed, 1, "SCRAM-SHA-512");
+        assert_eq!(again, KafkaError::IllegalSaslState, "not all the time");
+        client.node.pass(Duration::from_secs(50));
+        let other = choose(&mut client, renewed, 1, "SCRAM-SHA-256");
+        assert_eq!(other, KafkaError::IllegalSaslState, "in the same way");
+        assert_eq!(scram(&mut client, renewed, "ann", "pencil"), Ok(()));
+        assert!(is_served(&mut client, forgetful));
+        client.node.pass(Duration::from_secs(20));
+        assert!(is_served(&mut client, renewed));
+        assert!(!is_served(&mut client, forgetful) && client.node.is_closed(forgetful));
+
+        client.node.pass(Duration::from_secs(60));
+        let late = scram(&mut client, renewed, "ann", "pencil");
+        assert_eq!(late, Ok(()), "a client that was silent meanwhile begins with that");
+        assert!(is_served(&mut client, renewed));
+        client.node.pass(Duration::from_secs(2));
+        let other = User {
+            logins: client.node.shard(0).catalog.users().get("ann").unwrap().logins.clone(),
+            ..User::default()
+        };
+        client.node.apply(&Change::SetUser {
+            name: "bob".to_owned(),
+            user: other,
+            secret: Secret::default(),
+        });
+        let as_bob = scram(&mut client, renewed, "bob", "pencil");
+        assert_eq!(as_bob, Err(KafkaError::SaslAuthenticationFailed), "it is the same user");
+    }
+
+    #[test]
+    fn who_has_logged_in_is_told_when_to_do_so_again() {
+        let mut client = client();
+        client.node.shard_mut(0).login_desk.logins =
+            Logins::new(Demand::Required, &[7; 32]).with_lifetime(Some(Duration::from_secs(60)));
+        let connection = client.node.connect(0, Listener::KafkaTls);
+        assert_eq!(choose(&mut client, connection, 1, "PLAIN"), KafkaError::None);
+        client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: b"\0ann\0pencil" });
+        let answer = client.answer(connection, 2).unwrap();
+        assert_eq!(answer.read::<SaslAuthenticateResponse<'_>>().session_lifetime_ms, 60_000);
+    }
+
+    #[test]
+    fn a_certificate_says_who_a_client_is_that_has_not_logged_in() {
+        let now = TimestampMs(1_800_000_000_000).into();
+        let (authority, _) = Authority::make("test", now);
+        let shown = |name: &str| {
+            let issued = authority.issue(&Holder::Client { name: name.to_owned() }, now, 1);
+            Encryption {
+                certificates: vec![
+                    CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap().to_vec().into(),
+                ],
+            }
+        };
+        for demand in [Demand::Optional, Demand::Required] {
+            let mut client = client();
+            let rules = UserRules::parse("RULE:CN=(b.*)/$1/").unwrap();
+            client.node.shard_mut(0).login_desk.logins =
+                Logins::new(demand, &[7; 32]).with_certificates(Some(rules));
+            let [bob, undescribed, without] = [shown("bob"), shown("ann"), Encryption::default()]
+                .map(|encryption| client.node.accept(0, Listener::KafkaTls, Some(encryption)));
+            let users = [bob, undescribed, without]
+                .map(|connection| client.node.shard(0).connections[&connection].client().user.clone());
+            assert_eq!(users, [Some("bob".into()), None, None]);
+
+            assert!(is_served(&mut client, bob));
+            assert!(!is_served(&mut client, undescribed) && client.node.is_closed(undescribed));
+            assert_eq!(client.node.shard(0).login_desk.failed(), 1, "it is told why");
+            // A login does as well, and goes before a certificate.
+            for connection in [without, bob] {
+                assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
+                assert!(is_served(&mut client, connection));
+            }
+            let gone =
+                Change::SetUser { name: "ann".to_owned(), user: User::default(), secret: Secret::default() };
+            client.node.apply(&gone);
+            client.node.pass(Duration::from_secs(1));
+            assert!(client.node.is_closed(bob));
+        }
+    }
+
+    #[test]
+    fn old_clients_send_their_messages_as_they_are() {
+        let mut client = client();
+        let old = client.node.connect(0, Listener::KafkaTls);
+        assert_eq!(choose(&mut client, old, 0, "PLAIN"), KafkaError::None);
+        let message = bare(b"\0ann\0pencil");
+        client.node.send(old, &message);
+        assert_eq!(client.node.take_sent(old), [0; frame::SIZE_BYTES]);
+        assert!(is_served(&mut client, old));
+    }
+
+    #[test]
+    fn where_nobody_logs_in_there_is_no_way_to() {
+        let mut client = Client::new(1);
+        let connection = client.connection(0);
+        client.send(connection, 1, &SaslHandshakeRequest { mechanism: "PLAIN" });
+        assert!(client.node.is_closed(connection));
+    }
+}

@@ -1,0 +1,345 @@
+//! Changes of settings, as both of Kafka's requests for them have it: some of those of a topic or a group, or all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_access::permissions::Resource;
+use ringmain_metadata::catalog::{Catalog, Topic};
+use ringmain_metadata::controller::{AlterTopic, Command, Decision, check_alter};
+use ringmain_metadata::group_settings::{GROUP_SETTINGS, stored_key};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
+use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::peer::ListChange;
+
+use super::describe_configs::{BROKER, GROUP, TOPIC, thing_of};
+use super::errors::{Refused, code_of_decision};
+use super::settings_told::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
+use super::throttles;
+
+/// What is to become of one setting.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change<'a> {
+    Set(&'a str),
+    /// Back to its default.
+    Unset,
+    /// These belong to the list,
+    Append(&'a str),
+    /// or do not.
+    Subtract(&'a str),
+    /// The request gives no value where there has to be one.
+    WithoutValue,
+    /// An operation that there is not, by its number.
+    Unknown(i8),
+}
+
+impl Change<'_> {
+    /// The same where the request gives no value.
+    pub(super) const fn without_value(self) -> Self {
+        match self {
+            Self::Unset | Self::Unknown(_) => self,
+            _ => Self::WithoutValue,
+        }
+    }
+}
+
+/// What has settings, and those that a request names.
+pub(super) struct Wanted<'a> {
+    pub(super) kind: i8,
+    pub(super) name: &'a str,
+    pub(super) changes: Vec<(&'a str, Change<'a>)>,
+    /// All others go back to their defaults.
+    pub(super) replaces_all: bool,
+}
+
+/// Resources whose settings are being changed, in the order of the request.
+#[derive(Debug)]
+pub(super) struct Changing(Vec<Altered>);
+
+#[derive(Debug)]
+struct Altered {
+    kind: i8,
+    name: String,
+    /// What the controller decides on; nothing where there is nothing to change.
+    wanted: Result<Option<Command>, Refused>,
+}
+
+impl Changing {
+    /// Looks at what a request wants.
+    pub(super) fn of<'a>(
+        catalog: &Catalog,
+        wanted: impl Iterator<Item = Wanted<'a>>,
+        may: impl Fn(Resource<'_>) -> bool,
+        validate_only: bool,
+    ) -> Self {
+        let wanted: Vec<Wanted<'a>> = wanted.collect();
+        let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
+        wanted.iter().for_each(|wanted| *times.entry((wanted.kind, wanted.name)).or_default() += 1);
+        let resource = |wanted: &Wanted<'a>| {
+            let change = if times[&(wanted.kind, wanted.name)] > 1 {
+                Err(refuse(KafkaError::InvalidRequest, "Each resource must appear at most once."))
+            } else {
+                let thing = thing_of(wanted.kind, wanted.name);
+                if may(thing) { wanted.change(catalog) } else { Err(Refused::denied(thing.kind)) }
+            };
+            let checked = change.and_then(|change| {
+                if !validate_only {
+                    return Ok(change);
+                }
+                // What is only to be checked never gets to the controller.
+                let checked = match change {
+                    Some(Command::Alter(change)) => check_alter(catalog, &change),
+                    _ => Ok(()),
+                };
+                checked
+                    .map(|()| None)
+                    .map_err(|refusal| refuse(code_of_decision(refusal.reason), refusal.message))
+            });
+            Altered { kind: wanted.kind, name: wanted.name.to_owned(), wanted: checked }
+        };
+        Self(wanted.iter().map(resource).collect())
+    }
+
+    /// The same with other reasons for what was refused.
+    pub(super) fn refused_as(self, reason: impl Fn(Refused) -> Refused) -> Self {
+        let resource = |resource: Altered| Altered { wanted: resource.wanted.map_err(&reason), ..resource };
+        Self(self.0.into_iter().map(resource).collect())
+    }
+
+    /// What the controller is to decide on.
+    pub(super) fn commands<C: FromIterator<Command>>(&self) -> C {
+        self.0.iter().filter_map(|resource| resource.wanted.as_ref().ok()?.clone()).collect()
+    }
+
+    /// What became of each, once the controller has decided.
+    pub(super) fn responses(&self, decisions: Vec<Decision>) -> Vec<AlterConfigsResourceResponse<'static>> {
+        let mut decisions = decisions.into_iter();
+        let response = |Altered { kind, name, wanted }: &Altered| {
+            let problem = match wanted {
+                Err(refused) => Some((refused.code, refused.message.clone())),
+                Ok(None) => None,
+                Ok(Some(_)) => {
+                    let decision = decisions.next().expect("each command gets a decision");
+                    decision.err().map(|refusal| (code_of_decision(refusal.reason), refusal.message))
+                }
+            };
+            let (error_code, message) = problem.unzip();
+            AlterConfigsResourceResponse {
+                error_code: error_code.unwrap_or_default(),
+                error_message: message.map(Into::into),
+                resource_type: *kind,
+                resource_name: name.clone().into(),
+            }
+        };
+        self.0.iter().map(response).collect()
+    }
+}
+
+impl Wanted<'_> {
+    fn change(&self, catalog: &Catalog) -> Result<Option<Command>, Refused> {
+        let alter = match self.kind {
+            TOPIC => {
+                let message = || format!("The topic '{}' does not exist.", self.name);
+                let unknown = || refuse(KafkaError::UnknownTopicOrPartition, message());
+                self.change_topic(catalog.by_name(self.name).ok_or_else(unknown)?)
+            }
+            GROUP => self.change_group(catalog),
+            BROKER => {
+                self.check()?;
+                return throttles::change(self).map(|change| Some(Command::Layout(change)));
+            }
+            kind => Err(refuse(KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
+        };
+        Ok(alter?.map(Command::Alter))
+    }
+
+    /// What the settings become is up to the controller: here they may be older than what others have been told since.
+    fn change_topic(&self, topic: &Topic) -> Result<Option<AlterTopic>, Refused> {
+        self.check()?;
+        let told = of_topic(&topic.configs);
+        let (mut set, mut unset, mut lists) = (Vec::new(), Vec::new(), Vec::new());
+        for &(key, change) in &self.changes {
+            let known = told.iter().find(|told| told.key == key);
+            let exists = known.is_some() || is_known(key);
+            match change {
+                Change::Set(value) if exists => {
+                    let value = read_value(key, value)?.into_owned();
+                    set.push(ConfigEntry { key: key.to_owned(), value });
+                }
+                Change::Unset if exists => unset.push(key.to_owned()),
+                Change::Append(values) => lists.push(change_list(known, key, values, true)?),
+                Change::Subtract(values) => lists.push(change_list(known, key, values, false)?),
+                _ => {
+                    let message = format!("Unknown topic config name: {key}");
+                    return Err(refuse(KafkaError::InvalidConfig, message));
+                }
+            }
+        }
+        let replaces_all = self.replaces_all;
+        let is_change = replaces_all || !set.is_empty() || !unset.is_empty() || !lists.is_empty();
+        Ok(is_change.then(|| AlterTopic { name: topic.name.clone(), set, unset, lists, replaces_all }))
+    }
+
+    /// A group need not be there.
+    fn change_group(&self, catalog: &Catalog) -> Result<Option<AlterTopic>, Refused> {
+        if self.name.is_empty() {
+            return Err(refuse(KafkaError::InvalidRequest, "Default group resources are not allowed."));
+        }
+        self.check()?;
+        let (mut set, mut unset) = (Vec::new(), Vec::new());
+        for &(key, change) in &self.changes {
+            let is_known = GROUP_SETTINGS.iter().any(|setting| setting.key == key);
+            match change {
+                Change::Set(value) if is_known => {
+                    set.push(ConfigEntry {
+                        key: stored_key(key, self.name),
+                        value: Kind::Int.plain(value).into_owned(),
+                    });
+                }
+                Change::Unset if is_known => unset.push(stored_key(key, self.name)),
+                Change::Append(_) => return Err(no_list(key, true)),
+                Change::Subtract(_) => return Err(no_list(key, false)),
+                _ => {
+                    let message = format!("Unknown group config name: {key}");
+                    return Err(refuse(KafkaError::InvalidConfig, message));
+                }
+            }
+        }
+        if self.replaces_all {
+            let is_named = |key: &str| self.changes.iter().any(|&(named, _)| named == key);
+            let others = GROUP_SETTINGS.iter().filter(|setting| !is_named(setting.key));
+            unset.extend(others.map(|setting| stored_key(setting.key, self.name)));
+        }
+        // Where nobody has settings, none have to go.
+        let is_change = !set.is_empty() || !unset.is_empty() && catalog.by_name(OFFSETS_TOPIC).is_some();
+        Ok(is_change.then(|| AlterTopic {
+            name: OFFSETS_TOPIC.to_owned(),
+            set,
+            unset,
+            ..AlterTopic::default()
+        }))
+    }
+
+    /// What cannot be, whatever it is about.
+    fn check(&self) -> Result<(), Refused> {
+        let mut named = BTreeSet::new();
+        self.changes.iter().try_for_each(|&(key, change)| match change {
+            _ if !named.insert(key) => {
+                Err(refuse(KafkaError::InvalidRequest, "Error due to duplicate config keys"))
+            }
+            Change::WithoutValue => {
+                Err(refuse(KafkaError::InvalidConfig, format!("Null value not supported for : {key}")))
+            }
+            Change::Unknown(operation) => {
+                Err(refuse(KafkaError::InvalidRequest, format!("Unknown operation type {operation}")))
+            }
+            _ => Ok(()),
+        })
+    }
+}
+
+fn no_list(key: &str, adds: bool) -> Refused {
+    let operation = if adds { "APPEND" } else { "SUBTRACT" };
+    let message = format!("Can't {operation} to key {key} because its type is not LIST.");
+    refuse(KafkaError::InvalidConfig, message)
+}
+
+fn change_list(
+    known: Option<&DescribedSetting<'_>>,
+    key: &str,
+    values: &str,
+    adds: bool,
+) -> Result<ListChange, Refused> {
+    if known.is_none_or(|told| told.kind != Kind::List) {
+        return Err(no_list(key, adds));
+    }
+    Ok(ListChange {
+        key: key.to_owned(),
+        default: default_of(key).to_owned(),
+        values: values.to_owned(),
+        adds,
+    })
+}
+
+fn refuse(code: KafkaError, message: impl Into<String>) -> Refused {
+    Refused::new(code, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change as Decided;
+    use ringmain_metadata::controller::{Controller, Origin, Step};
+    use ringmain_wire::ids::{ShardId, TopicId};
+
+    use super::*;
+
+    /// What a topic that has set `configs` has set in the end, when each of two clients asks for its changes before the controller
+    /// has decided on those of the other.
+    fn both_at_once(configs: &[(&str, &str)], asked: [(&str, Change<'_>, bool); 2]) -> String {
+        let entry =
+            |&(key, value): &(&str, &str)| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
+        let mut catalog = Catalog::default();
+        catalog.apply(&Decided::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: configs.iter().map(entry).collect(),
+        });
+        let mut controller = Controller::new(1);
+        for (key, change, replaces_all) in asked {
+            let wanted = Wanted { kind: TOPIC, name: "orders", changes: vec![(key, change)], replaces_all };
+            let changing = Changing::of(&catalog, core::iter::once(wanted), |_| true, false);
+            for command in changing.commands::<Vec<Command>>() {
+                controller.handle_command(Origin { shard: ShardId(0), request: 1 }, command);
+            }
+        }
+        while let Some(step) = controller.poll(&catalog) {
+            match step {
+                Step::Log(change) => {
+                    controller.handle_logged(0);
+                    catalog.apply(&change);
+                    controller.finish_change();
+                }
+                Step::Answer(_, decision) => assert!(decision.is_ok(), "{decision:?}"),
+            }
+        }
+        let topic = catalog.by_name("orders").unwrap();
+        let set = topic.configs.iter().map(|(key, value)| format!("{key}={value}"));
+        set.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn of_two_changes_at_once_none_is_lost() {
+        let policy = "cleanup.policy";
+        let lists = [(policy, Change::Append("compact"), false), (policy, Change::Subtract("delete"), false)];
+        assert_eq!(both_at_once(&[], lists), "cleanup.policy=compact");
+        let back = [("retention.ms", Change::Set("6"), false), ("retention.ms", Change::Set("5"), false)];
+        assert_eq!(both_at_once(&[("retention.ms", "5")], back), "retention.ms=5", "the last one counts");
+        let back = [("retention.ms", Change::Set("6"), false), ("retention.ms", Change::Unset, false)];
+        assert_eq!(both_at_once(&[], back), "");
+        let whole = [("retention.ms", Change::Set("5"), true), ("segment.ms", Change::Set("6"), true)];
+        assert_eq!(both_at_once(&[], whole), "segment.ms=6", "it has all that the second one named");
+    }
+
+    #[test]
+    fn settings_of_groups_have_an_end() {
+        let name = "g".repeat(300 * 1024);
+        let changes = vec![("consumer.session.timeout.ms", Change::Set("50000"))];
+        let wanted = Wanted { kind: GROUP, name: &name, changes, replaces_all: false };
+        let changing = Changing::of(&Catalog::default(), core::iter::once(wanted), |_| true, false);
+        let mut controller = Controller::new(1);
+        for command in changing.commands::<Vec<Command>>() {
+            controller.handle_command(Origin { shard: ShardId(0), request: 1 }, command);
+        }
+        let step = controller.poll(&Catalog::default());
+        assert!(matches!(step, Some(Step::Answer(_, Err(_)))), "it is not written down");
+    }
+
+    #[test]
+    fn what_another_version_has_set_may_be_named_and_stays() {
+        let configs = [("moon.phase", "full")];
+        let asked = [("moon.phase", Change::Set("full"), true), ("retention.ms", Change::Set("5"), false)];
+        assert_eq!(both_at_once(&configs, asked), "moon.phase=full retention.ms=5");
+    }
+}

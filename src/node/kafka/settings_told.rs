@@ -1,0 +1,373 @@
+//! Settings of topics, groups and of this broker as Kafka's tools expect them: every key, with its type, where its value comes from,
+//! and which setting of the broker gives the default.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use ringmain_metadata::config::{self, INTERNAL_SEGMENT_BYTES};
+use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_metadata::group_settings::GroupSetting;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
+use ringmain_wire::kafka::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
+
+use super::errors::Refused;
+
+/// Longest value that a message repeats.
+const VALUE_BYTES_TOLD_MAX: usize = 64;
+
+/// Where a value comes from, in Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub(super) enum Source {
+    Topic = 1,
+    /// Set for this broker while it runs.
+    DynamicBroker = 2,
+    /// A default of the whole cluster.
+    Cluster = 3,
+    /// What this broker was started with.
+    Broker = 4,
+    Default = 5,
+    Group = 8,
+}
+
+/// The type of a value, in Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub(super) enum Kind {
+    Boolean = 1,
+    Text = 2,
+    Int = 3,
+    Long = 5,
+    Double = 6,
+    List = 7,
+}
+
+impl Kind {
+    /// What Kafka says of a value that is not of this type.
+    fn problem(self, value: &str) -> Option<&'static str> {
+        let (is_one, problem) = match self {
+            Self::Boolean => (
+                ["true", "false"].iter().any(|known| value.eq_ignore_ascii_case(known)),
+                "Expected value to be either true or false",
+            ),
+            Self::Int => (value.parse::<i64>().is_ok(), "Not a number of type INT"),
+            Self::Long => (value.parse::<i64>().is_ok(), "Not a number of type LONG"),
+            Self::Double => (value.parse::<f64>().is_ok(), "Not a number of type DOUBLE"),
+            Self::Text | Self::List => return None,
+        };
+        (!is_one).then_some(problem)
+    }
+
+    /// A value of this type as it is printed.
+    pub(super) fn plain(self, value: &str) -> Cow<'_, str> {
+        let value = trim(value);
+        let number = if matches!(self, Self::Int | Self::Long) { value.parse::<i64>().ok() } else { None };
+        number
+            .map(|number| number.to_string())
+            .filter(|plain| plain != value)
+            .map_or(value.into(), Cow::Owned)
+    }
+}
+
+/// A setting with its value.
+#[derive(Clone, Debug)]
+pub(super) struct DescribedSetting<'a> {
+    pub(super) key: Cow<'a, str>,
+    pub(super) value: Cow<'a, str>,
+    pub(super) kind: Kind,
+    pub(super) source: Source,
+    pub(super) read_only: bool,
+    about: &'static str,
+    /// Keys that could give the value, with what they say, the strongest first.
+    synonyms: Vec<(Cow<'a, str>, Cow<'a, str>, Source)>,
+}
+
+/// A setting of topics.
+struct Known {
+    key: &'static str,
+    kind: Kind,
+    default: &'static str,
+    /// The setting of a broker that gives the default.
+    broker_key: Option<&'static str>,
+    about: &'static str,
+}
+
+const fn known(
+    key: &'static str,
+    kind: Kind,
+    default: &'static str,
+    broker_key: Option<&'static str>,
+    about: &'static str,
+) -> Known {
+    Known { key, kind, default, broker_key, about }
+}
+
+/// Those of Kafka 4.3 in the order in which it tells them, as its tools print some as they come. The defaults are Kafka's own but for
+/// `message.timestamp.after.max.ms`.
+#[rustfmt::skip]
+const TOPIC_SETTINGS: &[Known] = &[
+    known("compression.type", Kind::Text, "producer", Some("compression.type"), "How batches are compressed; producer keeps them as they come."),
+    known("remote.log.delete.on.disable", Kind::Boolean, "false", None, "Whether records in remote storage are deleted when remote storage is switched off."),
+    known("leader.replication.throttled.replicas", Kind::List, "", None, "Replicas whose leader sends to them at a limited rate."),
+    known("remote.storage.enable", Kind::Boolean, "false", None, "Whether old records are moved to remote storage."),
+    known("min.insync.replicas", Kind::Int, "1", Some("min.insync.replicas"), "Replicas that need to have a record before acks=all is answered."),
+    known("segment.jitter.ms", Kind::Long, "0", None, "Random time by which segments are closed earlier, so that not all are closed at once."),
+    known("remote.log.copy.disable", Kind::Boolean, "false", None, "Whether nothing more is copied to remote storage."),
+    known("local.retention.ms", Kind::Long, "-2", Some("log.local.retention.ms"), "With remote storage, how long records are also kept here."),
+    known("cleanup.policy", Kind::List, "delete", Some("log.cleanup.policy"), "Whether old records are deleted, compacted, or both."),
+    known("flush.ms", Kind::Long, "9223372036854775807", None, "Time after which records are synced; unset, they are synced before they are acknowledged."),
+    known("follower.replication.throttled.replicas", Kind::List, "", None, "Replicas that fetch from their leader at a limited rate."),
+    known("compression.lz4.level", Kind::Int, "9", Some("compression.lz4.level"), "Level of lz4, where the broker compresses."),
+    known("segment.bytes", Kind::Int, "1073741824", Some("log.segment.bytes"), "Size of a segment."),
+    known("retention.ms", Kind::Long, "604800000", None, "Age at which records are deleted."),
+    known("compression.gzip.level", Kind::Int, "-1", Some("compression.gzip.level"), "Level of gzip, where the broker compresses."),
+    known("flush.messages", Kind::Long, "9223372036854775807", Some("log.flush.interval.messages"), "Number of records after which they are synced; unset, each is synced before it is acknowledged."),
+    known("compression.zstd.level", Kind::Int, "3", Some("compression.zstd.level"), "Level of zstd, where the broker compresses."),
+    known("max.compaction.lag.ms", Kind::Long, "9223372036854775807", Some("log.cleaner.max.compaction.lag.ms"), "Age at which records are compacted at the latest."),
+    known("file.delete.delay.ms", Kind::Long, "60000", Some("log.segment.delete.delay.ms"), "How long files are kept after they were deleted."),
+    known("max.message.bytes", Kind::Int, "1048588", Some("message.max.bytes"), "Largest batch in bytes."),
+    known("min.compaction.lag.ms", Kind::Long, "0", Some("log.cleaner.min.compaction.lag.ms"), "Age below which records are not compacted."),
+    known("message.timestamp.type", Kind::Text, "CreateTime", Some("log.message.timestamp.type"), "Whether records have the time of their producer or that of the broker."),
+    known("local.retention.bytes", Kind::Long, "-2", Some("log.local.retention.bytes"), "With remote storage, bytes of a partition that are also kept here."),
+    known("preallocate", Kind::Boolean, "false", Some("log.preallocate"), "Whether segment files are allocated in full when they are created."),
+    known("index.interval.bytes", Kind::Int, "4096", Some("log.index.interval.bytes"), "Bytes between two entries of an index."),
+    known("min.cleanable.dirty.ratio", Kind::Double, "0.5", Some("log.cleaner.min.cleanable.ratio"), "Part of a partition that has to be uncompacted before it is compacted."),
+    known("unclean.leader.election.enable", Kind::Boolean, "false", Some("unclean.leader.election.enable"), "Whether a replica that is not in sync may become the leader."),
+    known("retention.bytes", Kind::Long, "-1", Some("log.retention.bytes"), "Size of a partition above which its oldest records are deleted."),
+    known("delete.retention.ms", Kind::Long, "86400000", Some("log.cleaner.delete.retention.ms"), "How long records without a value are kept in compacted topics."),
+    known("message.timestamp.after.max.ms", Kind::Long, "9223372036854775807", Some("log.message.timestamp.after.max.ms"), "How far ahead of the broker's clock records may be."),
+    known("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807", Some("log.message.timestamp.before.max.ms"), "How far behind the broker's clock records may be."),
+    known("segment.ms", Kind::Long, "604800000", None, "Age at which a segment is closed."),
+    known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Largest index."),
+    known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
+];
+
+impl Known {
+    /// Who says the default: as a broker does that was started with the settings of Kafka's distribution.
+    fn default_source(&self) -> Source {
+        match self.key {
+            "segment.bytes" => Source::Broker,
+            "min.insync.replicas" => Source::Cluster,
+            _ => Source::Default,
+        }
+    }
+
+    fn tell<'a>(&self, set: Option<&'a str>) -> DescribedSetting<'a> {
+        let default: Cow<'a, str> = Cow::Borrowed(self.default);
+        let source = self.default_source();
+        let mut synonyms = Vec::new();
+        if let Some(value) = set {
+            synonyms.push((Cow::Borrowed(self.key), Cow::Borrowed(value), Source::Topic));
+        }
+        if let Some(key) = self.broker_key {
+            if source != Source::Default {
+                synonyms.push((key.into(), default.clone(), source));
+            }
+            synonyms.push((key.into(), default.clone(), Source::Default));
+        }
+        DescribedSetting {
+            key: self.key.into(),
+            value: set.map_or(default, Cow::Borrowed),
+            kind: self.kind,
+            source: if set.is_some() { Source::Topic } else { source },
+            read_only: false,
+            about: self.about,
+            synonyms,
+        }
+    }
+}
+
+/// Whether Kafka has a setting of topics under that key.
+pub(super) fn is_known(key: &str) -> bool {
+    TOPIC_SETTINGS.iter().any(|known| known.key == key)
+}
+
+/// What a topic has that has not set it.
+pub(super) fn default_of(key: &str) -> &'static str {
+    TOPIC_SETTINGS.iter().find(|known| known.key == key).map_or("", |known| known.default)
+}
+
+/// The value of a topic's setting, as it is kept and told: Kafka takes it with spaces around it, and numbers with a plus sign. One of the
+/// wrong type is refused in Kafka's words, which its tools print. What else is wrong with one, the controller says.
+pub(super) fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, Refused> {
+    let normalized = config::normalized(key, value);
+    let known = TOPIC_SETTINGS.iter().find(|known| known.key == key);
+    // A long one is not repeated.
+    let Some(known) = known.filter(|_| normalized.len() <= VALUE_BYTES_TOLD_MAX) else {
+        return Ok(normalized);
+    };
+    if let Some(problem) = known.kind.problem(&normalized) {
+        let message = format!("Invalid value {value} for configuration {key}: {problem}");
+        return Err(Refused::new(KafkaError::InvalidConfig, message));
+    }
+    Ok(normalized)
+}
+
+/// Without what Java takes for white space.
+fn trim(value: &str) -> &str {
+    value.trim_matches(|character| character <= ' ')
+}
+
+/// All settings of a topic that has set `configs`.
+pub(super) fn of_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
+    let is_listed = |known: &&Known| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
+    let known = TOPIC_SETTINGS
+        .iter()
+        .filter(is_listed)
+        .map(|known| known.tell(configs.get(known.key).map(String::as_str)));
+    // Those of another version.
+    let foreign = configs.iter().filter(|(key, _)| !is_known(key)).map(|(key, value)| DescribedSetting {
+        key: key.into(),
+        value: value.into(),
+        kind: Kind::Text,
+        source: Source::Topic,
+        read_only: true,
+        about: "",
+        synonyms: Vec::new(),
+    });
+    known.chain(foreign).collect()
+}
+
+/// A setting of a consumer group that has set it to that, or follows the `settings` of all groups.
+pub(super) fn of_group<'a>(
+    setting: &GroupSetting,
+    set: Option<&'a str>,
+    settings: &GroupSettings,
+) -> DescribedSetting<'a> {
+    let milliseconds = |settings: &GroupSettings| (setting.of_all)(settings).as_millis().to_string();
+    let of_all = milliseconds(settings);
+    let source =
+        if of_all == milliseconds(&GroupSettings::default()) { Source::Default } else { Source::Broker };
+    let broker_key = format!("group.{}", setting.key);
+    let mut synonyms = vec![(Cow::Owned(broker_key), Cow::Owned(of_all.clone()), source)];
+    if let Some(value) = set {
+        synonyms.insert(0, (Cow::Borrowed(setting.key), Cow::Borrowed(value), Source::Group));
+    }
+    DescribedSetting {
+        key: Cow::Borrowed(setting.key),
+        value: set.map_or(Cow::Owned(of_all), Cow::Borrowed),
+        kind: Kind::Int,
+        source: if set.is_some() { Source::Group } else { source },
+        read_only: false,
+        about: setting.about,
+        synonyms,
+    }
+}
+
+/// What this broker was started with, as far as Kafka has a key for it, and what gives topics their defaults.
+pub(super) fn of_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> Vec<DescribedSetting<'a>> {
+    let own = started_with.into_iter().map(|(key, kind, value)| DescribedSetting {
+        key: key.into(),
+        value: value.clone(),
+        kind,
+        source: Source::Broker,
+        read_only: true,
+        about: "",
+        synonyms: vec![(key.into(), value, Source::Broker)],
+    });
+    let defaults = TOPIC_SETTINGS.iter().filter_map(|known| {
+        let told = known.tell(None);
+        Some(DescribedSetting { key: known.broker_key?.into(), read_only: true, ..told })
+    });
+    let mut told: Vec<DescribedSetting<'a>> = own.chain(defaults).collect();
+    told.sort_by(|a, b| a.key.cmp(&b.key));
+    told
+}
+
+impl<'a> DescribedSetting<'a> {
+    /// A number that somebody has set while brokers run.
+    pub(super) fn dynamic(key: &'a str, value: u64, source: Source, about: &'static str) -> Self {
+        let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value.to_string()));
+        let synonyms = vec![(key.clone(), value.clone(), source)];
+        Self { key, value, kind: Kind::Long, source, read_only: false, about, synonyms }
+    }
+
+    pub(super) fn described(self, synonyms: bool, about: bool) -> DescribeConfigsResourceResult<'a> {
+        let synonym =
+            |(name, value, source)| DescribeConfigsSynonym { name, value: Some(value), source: source as i8 };
+        let documentation = about.then(|| {
+            let difference = config::difference(&self.key, &self.value);
+            difference
+                .map_or(self.about.into(), |words| format!("{} In Ringmain, {words}.", self.about).into())
+        });
+        DescribeConfigsResourceResult {
+            name: self.key,
+            value: Some(self.value),
+            read_only: self.read_only,
+            config_source: self.source as i8,
+            is_sensitive: false,
+            synonyms: if synonyms { self.synonyms.into_iter().map(synonym).collect() } else { Vec::new() },
+            config_type: self.kind as i8,
+            documentation,
+        }
+    }
+
+    pub(super) fn created(self) -> CreatableTopicConfigs<'static> {
+        CreatableTopicConfigs {
+            name: Cow::Owned(self.key.into_owned()),
+            value: Some(Cow::Owned(self.value.into_owned())),
+            read_only: self.read_only,
+            config_source: self.source as i8,
+            is_sensitive: false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::config::SettingsInForce;
+    use ringmain_wire::native::messages::ConfigEntry;
+
+    use super::*;
+
+    #[test]
+    fn the_defaults_told_are_those_in_force() {
+        for known in TOPIC_SETTINGS.iter().filter(|known| known.key != INTERNAL_SEGMENT_BYTES) {
+            assert_eq!(config::difference(known.key, known.default), None, "{}", known.key);
+            let entry = ConfigEntry { key: known.key.to_owned(), value: known.default.to_owned() };
+            assert_eq!(config::check(&entry), Ok(()), "it can be set as it is");
+            let configs = BTreeMap::from([(entry.key, entry.value)]);
+            assert_eq!(SettingsInForce::of(&configs), SettingsInForce::default(), "{}", known.key);
+        }
+    }
+
+    #[test]
+    fn values_are_taken_as_people_type_them_and_kept_as_they_are_printed() {
+        let read =
+            |key, value| read_value(key, value).map(Cow::into_owned).map_err(|refused| refused.message);
+        for (key, typed, kept) in [
+            ("retention.ms", " 5000 ", "5000"),
+            ("retention.ms", "+5000", "5000"),
+            ("retention.ms", "-1", "-1"),
+            ("segment.bytes", "0002000000", "2000000"),
+            ("min.cleanable.dirty.ratio", " 0.5", "0.5"),
+            ("preallocate", "True\n", "True"),
+            ("cleanup.policy", " compact , delete", "compact , delete"),
+        ] {
+            assert_eq!(read(key, typed), Ok(kept.to_owned()), "{key}={typed:?}");
+            let entry = ConfigEntry { key: key.to_owned(), value: kept.to_owned() };
+            assert_eq!(config::check(&entry), Ok(()), "{key}={kept}");
+        }
+        for typed in ["", "+", "5 000", "+-5", "5s"] {
+            assert!(read("retention.ms", typed).is_err(), "{typed:?}");
+        }
+    }
+
+    #[test]
+    fn what_a_topic_has_set_is_told_before_what_it_would_have() {
+        let configs = BTreeMap::from([
+            ("moon.phase".to_owned(), "full".to_owned()),
+            ("retention.bytes".to_owned(), "5".to_owned()),
+        ]);
+        let told = of_topic(&configs);
+        assert_eq!(told.len(), TOPIC_SETTINGS.len(), "one more of another version, and not the internal one");
+        let of = |key: &str| told.iter().find(|told| told.key == key).unwrap();
+        let retention = of("retention.bytes").clone().described(true, false);
+        assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5"), 1));
+        let synonyms: Vec<_> = retention.synonyms.iter().map(|from| (&*from.name, from.source)).collect();
+        assert_eq!(synonyms, [("retention.bytes", 1), ("log.retention.bytes", 5)]);
+        assert_eq!(of("moon.phase").source, Source::Topic);
+        assert_eq!(of("flush.ms").source, Source::Default);
+    }
+}

@@ -1,0 +1,190 @@
+//! Requests about several groups: a question for each, and an element of the answer for what comes back. There may be thousands, which are
+//! asked about and told of over many turns.
+
+use core::iter::Enumerate;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::vec::IntoIter;
+
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::{Answer, FetchOffsets, GroupError, Request};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::consumer_group_describe::ConsumerGroupDescribeResponse;
+use ringmain_wire::kafka::delete_groups::DeleteGroupsResponse;
+use ringmain_wire::kafka::describe_groups::DescribeGroupsResponse;
+use ringmain_wire::kafka::offset_fetch::OffsetFetchResponse;
+use ringmain_wire::kafka::{Api, Elements, Written};
+
+use super::form::{Form, Kept};
+use super::needs::Needs;
+use super::sight::Sight;
+use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
+use crate::host::ShardHost;
+use crate::host::connection::Segment;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::permissions::Judge;
+use crate::host::requester::Requester;
+
+/// What a client wants of each group.
+#[derive(Debug)]
+pub(super) enum Wish {
+    Describe,
+    DescribeConsumers,
+    Delete,
+    /// All offsets, or where the request says which ones, those: by the place of their group in it.
+    FetchOffsets(BTreeMap<usize, FetchOffsets>),
+}
+
+/// A request about several groups.
+#[derive(Debug)]
+pub(super) struct SeveralGroups {
+    wish: Wish,
+    /// Who asks, with which API, and what that needs.
+    from: Requester,
+    api: Api,
+    needs: Needs,
+    /// Whether the client wants to know what it may do with each.
+    tells_operations: bool,
+    /// Those that are still to be asked about, with their places in the request.
+    groups: Enumerate<IntoIter<String>>,
+    /// One that stands there twice is answered once: an answer may be far longer than the question.
+    asked: BTreeSet<String>,
+    /// Those that were asked about and are not told of yet.
+    under_way: VecDeque<UnderWay>,
+    told: Written,
+}
+
+#[derive(Debug)]
+struct UnderWay {
+    group: String,
+    /// The request says which of its topics are meant.
+    names_topics: bool,
+}
+
+impl ShardHost {
+    /// Asks coordinators about each of these groups.
+    pub(super) fn kafka_ask_about_groups(
+        &mut self,
+        asked: &Asked<'_>,
+        wish: Wish,
+        tells_operations: bool,
+        groups: impl Iterator<Item = String>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let groups = SeveralGroups {
+            wish,
+            from: asked.from.clone(),
+            api: asked.header.api,
+            needs: asked.needs,
+            tells_operations,
+            groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
+            asked: BTreeSet::new(),
+            under_way: VecDeque::new(),
+            told: Written::new(asked.header.api, asked.header.version),
+        };
+        let form = asked.keep(Kept::SeveralGroups(Box::new(groups)));
+        Ok(self.ask_about_groups(asked.now, asked.from, form, effects))
+    }
+}
+
+impl SeveralGroups {
+    fn next_question(&mut self) -> Option<Request> {
+        loop {
+            let (place, group) = self.groups.next()?;
+            let question = match &mut self.wish {
+                Wish::Describe => Request::Describe(group.clone()),
+                Wish::DescribeConsumers => Request::DescribeConsumers(group.clone()),
+                Wish::Delete => Request::Delete(group.clone()),
+                Wish::FetchOffsets(fetches) => {
+                    let all = || FetchOffsets { group: group.clone(), ..FetchOffsets::default() };
+                    Request::FetchOffsets(fetches.remove(&place).unwrap_or_else(all))
+                }
+            };
+            if self.asked.insert(group.clone()) {
+                let names_topics =
+                    matches!(question, Request::FetchOffsets(FetchOffsets { topics: Some(_), .. }));
+                self.under_way.push_back(UnderWay { group, names_topics });
+                return Some(question);
+            }
+        }
+    }
+
+    fn tell(&mut self, version: i16, answer: &Answer, judge: Judge<'_>) {
+        let asked = self.under_way.pop_front().expect("only what was asked is answered");
+        let UnderWay { group, names_topics } = asked;
+        let sight = Sight::new(judge, &self.from);
+        let operations =
+            || if self.tells_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
+        match answer {
+            Answer::Describe(described) => {
+                self.told.push(&describe_groups::described(version, &group, described.as_ref(), operations));
+            }
+            Answer::DescribeConsumers(described) => {
+                let described = described.as_ref().map_err(Clone::clone);
+                let described =
+                    described.and_then(|described| consumer_group_describe::seen(described, sight));
+                self.told.push(&consumer_group_describe::described(&group, described, operations));
+            }
+            Answer::Delete(result) => self.told.push(&delete_groups::deleted(&group, result)),
+            Answer::FetchOffsets(topics) => {
+                let seen = offset_fetch::Seen { sight, names_topics };
+                self.told.push(&offset_fetch::group(&group, topics.as_ref(), seen));
+            }
+            other => unreachable!("{other:?} answers no question about several groups"),
+        }
+    }
+}
+
+impl Form {
+    fn several_groups(&mut self) -> &mut SeveralGroups {
+        match &mut self.kept {
+            Kept::SeveralGroups(groups) => groups,
+            kept => unreachable!("{kept:?} is not about several groups"),
+        }
+    }
+
+    /// The next question, if there is a further group.
+    pub(crate) fn next_group_question(&mut self) -> Option<Request> {
+        self.several_groups().next_question()
+    }
+
+    /// Why the client may not ask that.
+    pub(crate) fn refuse_group_question(&self, host: &ShardHost, question: &Request) -> Option<GroupError> {
+        let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, question.group()) else { return None };
+        let SeveralGroups { from, api, needs, .. } = &**groups;
+        (!host.has_needed(*needs, from, api, Resource::group(group))).then_some(GroupError::NotPermitted)
+    }
+
+    /// The next group is told of.
+    pub(crate) fn tell_of_group(&mut self, answer: &Answer, judge: Judge<'_>) {
+        let version = self.version;
+        self.several_groups().tell(version, answer, judge);
+    }
+
+    /// All groups are told of.
+    pub(crate) fn told_of_groups(mut self) -> Vec<Segment> {
+        let Kept::SeveralGroups(groups) = self.take_kept() else {
+            unreachable!("only those are told of one by one")
+        };
+        let SeveralGroups { wish, told, .. } = *groups;
+        match wish {
+            Wish::Describe => self.encode_long(&DescribeGroupsResponse {
+                groups: Elements::Written(told),
+                ..Default::default()
+            }),
+            Wish::DescribeConsumers => self.encode_long(&ConsumerGroupDescribeResponse {
+                groups: Elements::Written(told),
+                ..Default::default()
+            }),
+            Wish::Delete => self.encode_long(&DeleteGroupsResponse {
+                results: Elements::Written(told),
+                ..Default::default()
+            }),
+            Wish::FetchOffsets(_) => self
+                .encode_long(&OffsetFetchResponse { groups: Elements::Written(told), ..Default::default() }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

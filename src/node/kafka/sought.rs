@@ -1,0 +1,215 @@
+//! Requests for places in partitions, such as their ends. One may name very many: they are looked up turn by turn before anybody is asked.
+//!
+//! Meanwhile the frame stays where it was received, and what its client has sent behind it waits, as with [portions](super::portions).
+
+use std::collections::BTreeMap;
+use std::vec;
+
+use ringmain_coordinators::groups::Allowance;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::partition::Isolation;
+use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+
+use super::form::Kept;
+use super::topics::{NO_TOPIC, Seen, Topics};
+use super::{Asked, Closing};
+use crate::data::{OffsetWanted, Position};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::turns::is_large;
+
+/// What it costs to look a topic up, and a partition.
+const TOPIC_STEPS: usize = 3;
+const PARTITION_STEPS: usize = 2;
+
+/// What a client looks for in a partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    pub(super) partition: i32,
+    /// The leader epoch that the client knows; -1 if none.
+    pub(super) leader_epoch: i32,
+    pub(super) position: Position,
+}
+
+/// A request whose partitions are being looked up.
+#[derive(Debug)]
+pub(super) struct Sought {
+    /// Topics that are left, by name.
+    left: vec::IntoIter<(String, Vec<Place>)>,
+    /// The last topic, and what is left of it.
+    topic: TopicId,
+    places: vec::IntoIter<Place>,
+    topics: Topics,
+    wanted: Vec<OffsetWanted>,
+    /// Those that are refused if they are named again; none where that is allowed.
+    seen: Option<Seen>,
+    pub(super) isolation: Isolation,
+}
+
+/// Those of one shard's clients for which a turn had no time left.
+#[derive(Debug, Default)]
+pub(crate) struct Seeking(BTreeMap<ConnectionId, Sought>);
+
+impl Seeking {
+    /// Whether the next request of `connection` is one of them.
+    pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
+        self.0.contains_key(&connection)
+    }
+
+    /// `connection` has closed.
+    pub(crate) fn forget(&mut self, connection: ConnectionId) {
+        self.0.remove(&connection);
+    }
+}
+
+impl Sought {
+    /// What a request names, in its order; partitions that it names twice may be refused.
+    pub(super) fn new(topics: Vec<(String, Vec<Place>)>, refuses_duplicates: bool) -> Self {
+        Self {
+            left: topics.into_iter(),
+            topic: NO_TOPIC,
+            places: Vec::new().into_iter(),
+            topics: Topics::default(),
+            wanted: Vec::new(),
+            seen: refuses_duplicates.then(Seen::default),
+            isolation: Isolation::Uncommitted,
+        }
+    }
+
+    /// Looks the next ones up, as far as that is allowed. Whether that were all.
+    fn go_on(&mut self, host: &ShardHost, asked: &Asked<'_>, left: &mut Allowance) -> bool {
+        let led_by_other = host.led_by_other();
+        while left.is_left() {
+            if let Some(Place { partition: index, leader_epoch, position }) = self.places.next() {
+                left.spend(PARTITION_STEPS);
+                let (place, partition) =
+                    (self.wanted.len(), PartitionId::new(self.topic, PartitionIndex(index.cast_unsigned())));
+                self.wanted.push(OffsetWanted {
+                    partition,
+                    leader_epoch: LeaderEpoch(leader_epoch),
+                    position,
+                    isolation: self.isolation,
+                });
+                if led_by_other(partition).is_some() {
+                    // The client goes there itself.
+                    self.topics.refuse(place, KafkaError::NotLeaderOrFollower);
+                }
+                if let Some(first) = self.seen.as_mut().and_then(|seen| seen.note(index, place)) {
+                    self.topics.refuse(first, KafkaError::InvalidRequest);
+                    self.topics.refuse(place, KafkaError::InvalidRequest);
+                }
+            } else if let Some((name, places)) = self.left.next() {
+                left.spend(TOPIC_STEPS);
+                let indexes = places.iter().map(|place| place.partition).collect();
+                let topic = host.asked_topic(asked, name, indexes);
+                if let Some(seen) = &mut self.seen {
+                    seen.begin(&topic);
+                }
+                self.topic = topic.id;
+                self.topics.push(topic);
+                self.places = places.into_iter();
+            } else {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl ShardHost {
+    /// Finds what `read` gives of a request, unless that is known from the turn before. The answer is made of what `keep` gives.
+    pub(super) fn seek(
+        &mut self,
+        asked: &Asked<'_>,
+        read: impl FnOnce(&Asked<'_>) -> Result<Sought, Closing>,
+        keep: fn(Topics) -> Kept,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let begun = self.seeking.0.remove(&asked.from.connection);
+        let mut sought = begun.map_or_else(|| read(asked), Ok)?;
+        // A small one does not wait.
+        let mut left =
+            if is_large(asked.body.len()) { self.turns.left() } else { Allowance::new(usize::MAX) };
+        let is_whole = sought.go_on(self, asked, &mut left);
+        if is_large(asked.body.len()) {
+            self.turns.set_left(left);
+        }
+        if !is_whole {
+            self.seeking.0.insert(asked.from.connection, sought);
+            self.turns.postpone(asked.from.connection);
+            return Ok(Flow::Wait);
+        }
+        let Sought { topics, wanted, .. } = sought;
+        let wanted = topics.accepted(wanted.into_iter());
+        let form = asked.keep(keep(topics));
+        Ok(self.list_offsets(asked.from, form, wanted, effects))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::Listener;
+    use ringmain_wire::kafka::list_offsets::{
+        ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+    };
+
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    const VERSION: i16 = 7;
+    const TOPICS: u32 = 1_000;
+
+    fn request<'a>(names: impl Iterator<Item = &'a str>) -> ListOffsetsRequest<'a> {
+        let end = || ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: -1 };
+        let topics = names.map(|name| ListOffsetsTopic { name, partitions: vec![end()] });
+        ListOffsetsRequest { topics: topics.collect(), ..Default::default() }
+    }
+
+    fn codes(client: &mut Client, connection: ConnectionId) -> Option<Vec<KafkaError>> {
+        let answer = client.answer(connection, VERSION)?;
+        let response: ListOffsetsResponse<'_> = answer.read();
+        Some(response.topics.iter().map(|topic| topic.partitions[0].error_code).collect())
+    }
+
+    #[test]
+    fn very_many_topics_are_looked_up_turn_by_turn_while_others_are_served() {
+        let mut client = Client::new(1);
+        let mut names: Vec<String> = (0..TOPICS).map(|number| format!("topic-{number:05}")).collect();
+        for (number, name) in (1..).zip(&names) {
+            client.node.apply(&Change::CreateTopic {
+                id: TopicId(u128::to_be_bytes(number)),
+                name: name.clone(),
+                partitions: 1,
+                replication_factor: 1,
+                configs: Vec::new(),
+            });
+        }
+        names.extend(["topic-00007", "missing"].map(str::to_owned));
+        let [patient, other] = [0, 1].map(|_| client.node.connect(0, Listener::Kafka));
+        client.send(patient, VERSION, &request(names.iter().map(String::as_str)));
+        client.send(patient, VERSION, &request(["missing"].into_iter()));
+        client.send(other, VERSION, &request(["topic-00007"].into_iter()));
+        assert_eq!(
+            (codes(&mut client, patient), codes(&mut client, other)),
+            (None, Some(vec![KafkaError::None]))
+        );
+
+        client.node.pass(Duration::ZERO);
+        let told = codes(&mut client, patient).unwrap();
+        let of = |code| (0..told.len()).filter(|&place| told[place] == code).collect::<Vec<_>>();
+        assert_eq!(told.len(), names.len());
+        assert_eq!(of(KafkaError::InvalidRequest), [7, names.len() - 2], "it stands there twice");
+        assert_eq!(of(KafkaError::UnknownTopicOrPartition), [names.len() - 1]);
+        assert_eq!(
+            codes(&mut client, patient),
+            Some(vec![KafkaError::UnknownTopicOrPartition]),
+            "what came behind"
+        );
+    }
+}

@@ -1,0 +1,81 @@
+//! The settings of brokers that can be changed while they run: ceilings for moves.
+
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::layout::{LayoutChange, Rate};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+
+use super::errors::Refused;
+use super::settings_changed::{Change, Wanted};
+use super::settings_told::{DescribedSetting, Source};
+
+const KEYS: [(&str, Rate, &str); 3] = [
+    (
+        "follower.replication.throttled.rate",
+        Rate::Received,
+        "Bytes a second that copies which move to a broker get.",
+    ),
+    (
+        "leader.replication.throttled.rate",
+        Rate::Sent,
+        "Bytes a second that a broker sends to copies which move.",
+    ),
+    (
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+        Rate::BetweenDirectories,
+        "Without effect: a broker has one directory.",
+    ),
+];
+
+/// Those that are set for a node, or for all.
+pub(super) fn told(
+    catalog: &Catalog,
+    node: Option<NodeId>,
+) -> impl Iterator<Item = DescribedSetting<'static>> {
+    KEYS.into_iter().filter_map(move |(key, rate, about)| {
+        let own = node
+            .and_then(|node| catalog.layout().rate(Some(node), rate))
+            .map(|own| (own, Source::DynamicBroker));
+        let (value, source) = own.or_else(|| Some((catalog.layout().rate(None, rate)?, Source::Cluster)))?;
+        Some(DescribedSetting::dynamic(key, value, source, about))
+    })
+}
+
+/// What is to become of those of a broker.
+pub(super) fn change(wanted: &Wanted<'_>) -> Result<LayoutChange, Refused> {
+    let invalid = |message: String| Refused::new(KafkaError::InvalidRequest, message);
+    let mut rates: Vec<(Rate, Option<u64>)> = Vec::new();
+    for &(key, change) in &wanted.changes {
+        let Some((_, rate, _)) = KEYS.into_iter().find(|(known, ..)| *known == key) else {
+            let message = "Settings of a broker are those that it was started with; change them there and start it again.";
+            return Err(invalid(message.to_owned()));
+        };
+        let bytes = match change {
+            Change::Unset => None,
+            Change::Set(value) => {
+                let number = value.trim().parse::<i64>().ok().and_then(|bytes| u64::try_from(bytes).ok());
+                let message = || {
+                    format!(
+                        "Invalid value {value} for configuration {key}: Value must be a number, and at least 0"
+                    )
+                };
+                Some(number.ok_or_else(|| invalid(message()))?)
+            }
+            _ => {
+                return Err(invalid(format!(
+                    "Config value append or subtract is not allowed for config key: {key}"
+                )));
+            }
+        };
+        rates.push((rate, bytes));
+    }
+    for (_, rate, _) in KEYS.into_iter().filter(|_| wanted.replaces_all) {
+        if rates.iter().all(|(named, _)| *named != rate) {
+            rates.push((rate, None));
+        }
+    }
+    let node = Some(wanted.name).filter(|name| !name.is_empty()).map(str::parse).transpose();
+    let node =
+        node.map_err(|_| invalid(format!("Node id must be an integer, but it is: {}", wanted.name)))?;
+    Ok(LayoutChange::Rates { node: node.map(NodeId), rates })
+}

@@ -1,0 +1,83 @@
+//! What all requests about transactions share: who may ask, who answers, and with which codes.
+
+use bytes::Bytes;
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_wire::ids::{ProducerEpoch, ProducerId};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnResponse;
+use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code};
+use ringmain_wire::peer::TransactionAnswer as Answer;
+
+use super::form::{Form, Kept};
+use super::{Asked, Closing, describe_transactions, end_txn, init_producer_id, write_txn_markers};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::transactions::Addressed;
+
+/// What is said to a client that may not use a transactional id.
+pub(super) const ID_DENIED: KafkaError = KafkaError::TransactionalIdAuthorizationFailed;
+/// From this version on, most of these requests have a code of their own for a producer that is fenced.
+pub(super) const VERSION_OF_FENCING: i16 = 2;
+
+/// A producer as requests name it.
+pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
+    Incarnation { producer: ProducerId(producer), epoch: ProducerEpoch(epoch) }
+}
+
+impl ShardHost {
+    /// Whether a client may produce under a transactional id.
+    pub(super) fn may_transact(&self, asked: &Asked<'_>, id: &str) -> bool {
+        self.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
+    }
+
+    /// A client that has heard of the newer protocol elsewhere speaks it everywhere, also in versions that mean the older one. So a
+    /// connection ends that was told only those, and its client asks for the versions again.
+    pub(super) fn check_versions(&self, asked: &Asked<'_>) -> Result<(), Closing> {
+        let is_outdated =
+            self.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
+        if is_outdated && self.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
+    }
+
+    /// Asks a coordinator; the client is answered when that has answered.
+    pub(super) fn kafka_ask_transaction(
+        &mut self,
+        asked: &Asked<'_>,
+        kept: Kept,
+        question: Addressed,
+    ) -> Flow {
+        self.ask_transactions(asked.from, asked.keep(kept), vec![question], None)
+    }
+}
+
+/// The code that makes a client do what an answer calls for.
+pub(super) fn code_of(answer: &Answer, knows_fencing: bool) -> KafkaError {
+    match answer {
+        Answer::Refused(Code::Fenced, _) if !knows_fencing => KafkaError::InvalidProducerEpoch,
+        Answer::Refused(code, _) => KafkaError::from_number(code.number().cast_signed()),
+        _ => KafkaError::None,
+    }
+}
+
+impl Form {
+    /// Coordinators or leaders have answered.
+    pub(crate) fn transactions(self, answers: Vec<Answer>) -> Bytes {
+        let version = self.version;
+        let code = || code_of(&answers[0], version >= VERSION_OF_FENCING);
+        match &self.kept {
+            Kept::ProducerId => self.encode(&init_producer_id::of_coordinator(version, &answers[0])),
+            Kept::AddPartitions(topics) => self.encode(&topics.added(code())),
+            Kept::AddOffsets => {
+                self.encode(&AddOffsetsToTxnResponse { error_code: code(), ..Default::default() })
+            }
+            Kept::EndTxn => self.encode(&end_txn::response(version, &answers[0])),
+            Kept::TxnOffsetCommit(named) => self.encode(&named.not_enrolled(version, &answers[0])),
+            Kept::Markers(markers) => self.encode(&write_txn_markers::response(markers, &answers)),
+            Kept::DescribeTransactions(ids) => self.encode(&describe_transactions::response(ids, answers)),
+            Kept::ListTransactions(filter) => self.encode(&filter.response(answers)),
+            kept => unreachable!("nothing about transactions is asked by {kept:?}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,115 @@
+//! TxnOffsetCommit: how far a group is if a transaction is committed. The coordinator of that is asked first.
+
+use ringmain_coordinators::groups::{Caller, CommitOffset, CommitOffsets, GroupError};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::TransactionAnswer as Answer;
+
+use super::form::Kept;
+use super::groups::{Named, Results};
+use super::topics::DENIED;
+use super::transactions::{ID_DENIED, code_of, incarnation};
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::transactions::{OffsetsToCommit, Reach};
+
+/// From this version on a client can be told to abort and go on,
+const VERSION_OF_ABORTING: i16 = 4;
+/// and from this one on the request makes its group belong to the transaction (KIP-890).
+pub(super) const VERSION_OF_ENROLLING: i16 = 5;
+
+impl ShardHost {
+    pub(super) fn kafka_txn_offset_commit(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: TxnOffsetCommitRequest<'_> = asked.decode()?;
+        self.check_versions(asked)?;
+        let denied = if self.may_transact(asked, request.transactional_id) {
+            self.refuse_group(asked, request.group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+        } else {
+            Some(ID_DENIED)
+        };
+        let (mut named, mut offsets) = (Named::default(), Vec::new());
+        for topic in &request.topics {
+            let refused = denied.or_else(|| (!self.is_topic_permitted(asked, topic.name)).then_some(DENIED));
+            named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
+            offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
+                topic: topic.name.to_owned(),
+                partition: PartitionIndex(part.partition_index.cast_unsigned()),
+                offset: Offset(part.committed_offset),
+                leader_epoch: LeaderEpoch(part.committed_leader_epoch),
+                metadata: part.committed_metadata.unwrap_or_default().to_owned(),
+            }));
+        }
+        if offsets.is_empty() {
+            return Ok(self.respond(asked, &named.committed_in_transaction(&Ok(Vec::new()))));
+        }
+        let from = Caller {
+            group: request.group_id.to_owned(),
+            member: request.member_id.to_owned(),
+            instance: request.group_instance_id.map(str::to_owned),
+            generation: request.generation_id,
+        };
+        let holder = incarnation(request.producer_id, request.producer_epoch);
+        let only_checks = asked.header.version < VERSION_OF_ENROLLING;
+        let question = self.address_group(
+            Reach::Cluster,
+            (request.transactional_id, holder),
+            request.group_id,
+            only_checks,
+        );
+        let then = OffsetsToCommit {
+            holder,
+            commit: CommitOffsets { from, retention: None, offsets },
+            original: None,
+        };
+        Ok(self.ask_transactions(
+            asked.from,
+            asked.keep(Kept::TxnOffsetCommit(named)),
+            vec![question],
+            Some(then),
+        ))
+    }
+}
+
+impl Named {
+    /// The group's coordinator has answered.
+    pub(super) fn committed_in_transaction(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
+        // Producers know one way to be told that their consumer is out of date.
+        let is_over = matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
+        self.told_to_producer(self.codes(if is_over { &Err(GroupError::StaleGeneration) } else { results }))
+    }
+
+    /// That of the transaction has not said yes.
+    pub(super) fn not_enrolled(&self, version: i16, answer: &Answer) -> TxnOffsetCommitResponse<'_> {
+        let code = match answer {
+            Answer::Refused(Code::NotEnrolled, _) if version < VERSION_OF_ABORTING => {
+                KafkaError::InvalidTxnState
+            }
+            Answer::Refused(code, _) if !code.may_pass() => code_of(answer, false),
+            // It has come to the right node: it is only to ask again.
+            _ => KafkaError::CoordinatorLoadInProgress,
+        };
+        self.told_to_producer(self.codes_or(code))
+    }
+
+    fn told_to_producer(&self, mut codes: impl Iterator<Item = KafkaError>) -> TxnOffsetCommitResponse<'_> {
+        let partition =
+            |(partition_index, error_code)| TxnOffsetCommitResponsePartition { partition_index, error_code };
+        let topic = |(name, partitions): &'_ (String, Vec<i32>)| TxnOffsetCommitResponseTopic {
+            name: name.clone().into(),
+            partitions: partitions.iter().copied().zip(&mut codes).map(partition).collect(),
+        };
+        TxnOffsetCommitResponse { topics: self.topics.iter().map(topic).collect(), ..Default::default() }
+    }
+}

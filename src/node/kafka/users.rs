@@ -1,0 +1,293 @@
+//! DescribeUserScramCredentials and AlterUserScramCredentials: users, as `kafka-configs --entity-type users` has them.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_access::permissions::Kind;
+use ringmain_access::scram::{Credentials, ITERATIONS_MAX, SALT_BYTES_MAX};
+use ringmain_access::users::{AlterUser, User, mechanism_of, number_of};
+use ringmain_client::scram::{ITERATIONS_MIN, Mechanism, SaltedPassword};
+use ringmain_metadata::controller::{Command, Decision};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
+    ScramCredentialUpsertion,
+};
+use ringmain_wire::kafka::describe_user_scram_credentials::{
+    CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    DescribeUserScramCredentialsResult,
+};
+
+use super::errors::{Refused, code_of_decision};
+use super::form::Kept;
+use super::topics::duplicates;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+
+/// Users that are to log in in other ways, each with what was found wrong before anybody was asked.
+#[derive(Debug)]
+pub(super) struct Changing(Vec<(String, Option<Refused>)>);
+
+/// A way to log in, and what is kept for it from now on.
+type LoginChange = (Mechanism, Option<Credentials>);
+
+/// Who may not change users hears so of each.
+pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
+    let deletions = request.deletions.iter().map(|deletion| deletion.name);
+    let names = deletions.chain(request.upsertions.iter().map(|upsertion| upsertion.name));
+    let names: BTreeSet<&str> = names.collect();
+    let refused = |name: &str| (name.to_owned(), Some(Refused::denied(Kind::Cluster)));
+    let refused = Changing(names.into_iter().map(refused).collect());
+    Ok(host.respond(asked, &refused.response(Vec::new())))
+}
+
+impl ShardHost {
+    pub(super) fn kafka_describe_users(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: DescribeUserScramCredentialsRequest<'_> = asked.decode()?;
+        let users = self.catalog.users();
+        let names: Vec<&str> = request.users.iter().flatten().map(|user| user.name).collect();
+        let results = if names.is_empty() {
+            users
+                .iter()
+                .filter(|(_, user)| !user.logins.is_empty())
+                .map(|(name, user)| described(name, user))
+                .collect()
+        } else {
+            let twice = duplicates(names.iter().copied());
+            let mut names = names;
+            names.sort_unstable();
+            names.dedup();
+            let described_or_not = |name: &&str| {
+                let (error_code, problem) = if twice.contains(name) {
+                    let problem =
+                        "Cannot describe SCRAM credentials for the same user twice in a single request";
+                    (KafkaError::DuplicateResource, problem)
+                } else if let Some(user) = users.get(name).filter(|user| !user.logins.is_empty()) {
+                    return described(name, user);
+                } else {
+                    (
+                        KafkaError::ResourceNotFound,
+                        "Attempt to describe a user credential that does not exist",
+                    )
+                };
+                DescribeUserScramCredentialsResult {
+                    user: Cow::Owned((*name).to_owned()),
+                    error_code,
+                    error_message: Some(format!("{problem}: {name}").into()),
+                    ..Default::default()
+                }
+            };
+            names.iter().map(described_or_not).collect()
+        };
+        Ok(self.respond(asked, &DescribeUserScramCredentialsResponse { results, ..Default::default() }))
+    }
+
+    pub(super) fn kafka_alter_users(
+        &mut self,
+        asked: &Asked<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
+        let deletions = request.deletions.iter().map(|deletion| {
+            let change = mechanism(deletion.name, deletion.mechanism).map(|mechanism| (mechanism, None));
+            (deletion.name, change)
+        });
+        let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name, kept(upsertion)));
+        let mut wanted: BTreeMap<&str, Result<Vec<LoginChange>, Refused>> = BTreeMap::new();
+        for (name, change) in deletions.chain(upsertions) {
+            let changes = wanted.entry(name).or_insert_with(|| Ok(Vec::new()));
+            let so_far = core::mem::replace(changes, Ok(Vec::new()));
+            *changes = so_far.and_then(|so_far| with(so_far, change?));
+        }
+        let mut commands = std::collections::VecDeque::new();
+        let mut changing = Vec::new();
+        for (name, changes) in wanted {
+            let refused = match changes {
+                Ok(logins) => {
+                    let name = name.to_owned();
+                    let chance = self.login_desk.logins.nonces.draw().into_bytes();
+                    let alter = AlterUser { name, must_exist: true, logins, chance, ..AlterUser::default() };
+                    commands.push_back(Command::AlterUser(alter));
+                    None
+                }
+                Err(refused) => Some(refused),
+            };
+            changing.push((name.to_owned(), refused));
+        }
+        let form = asked.keep(Kept::AlterUsers(Changing(changing)));
+        Ok(self.ask_controller(asked.from, form, commands, effects))
+    }
+}
+
+impl Changing {
+    pub(super) fn response(&self, decisions: Vec<Decision>) -> AlterUserScramCredentialsResponse<'_> {
+        let mut decisions = decisions.into_iter();
+        let result = |(name, refused): &(String, Option<Refused>)| {
+            let refused = match refused {
+                Some(refused) => Some((refused.code, refused.message.clone())),
+                None => {
+                    let decision = decisions.next().expect("each command gets a decision");
+                    decision.err().map(|refusal| (code_of_decision(refusal.reason), refusal.message))
+                }
+            };
+            let (error_code, message) = refused.unzip();
+            AlterUserScramCredentialsResult {
+                user: Cow::Owned(name.clone()),
+                error_code: error_code.unwrap_or_default(),
+                error_message: message.map(Cow::Owned),
+            }
+        };
+        AlterUserScramCredentialsResponse {
+            results: self.0.iter().map(result).collect(),
+            ..Default::default()
+        }
+    }
+}
+
+fn described(name: &str, user: &User) -> DescribeUserScramCredentialsResult<'static> {
+    let info = |(&mechanism, kept): (&Mechanism, &Credentials)| CredentialInfo {
+        mechanism: number_of(mechanism).cast_signed(),
+        iterations: kept.iterations().cast_signed(),
+    };
+    DescribeUserScramCredentialsResult {
+        user: Cow::Owned(name.to_owned()),
+        credential_infos: user.logins.iter().map(info).collect(),
+        ..Default::default()
+    }
+}
+
+/// The mechanism that a change of a user names, in Kafka's words where it cannot be.
+fn mechanism(name: &str, number: i8) -> Result<Mechanism, Refused> {
+    if name.is_empty() {
+        return Err(Refused::new(KafkaError::UnacceptableCredential, "Username must not be empty"));
+    }
+    mechanism_of(number.cast_unsigned())
+        .ok_or_else(|| Refused::new(KafkaError::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"))
+}
+
+/// Of a password that a client has salted, what checks it.
+fn kept(upsertion: &ScramCredentialUpsertion<'_>) -> Result<LoginChange, Refused> {
+    let mechanism = mechanism(upsertion.name, upsertion.mechanism)?;
+    let iterations = u32::try_from(upsertion.iterations).unwrap_or_default();
+    let refuse = |problem| Refused::new(KafkaError::UnacceptableCredential, problem);
+    if iterations < ITERATIONS_MIN {
+        return Err(refuse("Too few iterations"));
+    }
+    if iterations > ITERATIONS_MAX {
+        return Err(refuse("Too many iterations"));
+    }
+    if upsertion.salt.is_empty() || upsertion.salt.len() > SALT_BYTES_MAX {
+        return Err(refuse("The salt is missing or too long"));
+    }
+    let salted = SaltedPassword::from_bytes(mechanism, upsertion.salted_password.to_vec());
+    let kept = salted
+        .and_then(|salted| Credentials::of_salted(mechanism, &salted, upsertion.salt.to_vec(), iterations));
+    kept.map(|kept| (mechanism, Some(kept)))
+        .ok_or_else(|| refuse("The salted password has another length than the mechanism's"))
+}
+
+/// Each way to log in is changed once.
+fn with(mut changes: Vec<LoginChange>, change: LoginChange) -> Result<Vec<LoginChange>, Refused> {
+    if changes.iter().any(|(mechanism, _)| *mechanism == change.0) {
+        let problem = "A user credential cannot be altered twice in the same request";
+        return Err(Refused::new(KafkaError::DuplicateResource, problem));
+    }
+    changes.push(change);
+    Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::kafka::alter_user_scram_credentials::ScramCredentialDeletion;
+    use ringmain_wire::kafka::describe_user_scram_credentials::UserName;
+
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    const SALTED: [u8; 64] = [7; 64];
+
+    /// A user's name, what was wrong, and how it logs in.
+    type Described = (String, KafkaError, Vec<(i8, i32)>);
+
+    fn upsertion(name: &str, mechanism: i8) -> ScramCredentialUpsertion<'_> {
+        let salted_password = if mechanism == 1 { &SALTED[..32] } else { &SALTED };
+        ScramCredentialUpsertion { name, mechanism, iterations: 4_096, salt: b"salt", salted_password }
+    }
+
+    fn alter(
+        client: &mut Client,
+        deletions: Vec<ScramCredentialDeletion<'_>>,
+        upsertions: Vec<ScramCredentialUpsertion<'_>>,
+    ) -> Vec<KafkaError> {
+        let answer = client.ask(&AlterUserScramCredentialsRequest { deletions, upsertions });
+        let response: AlterUserScramCredentialsResponse<'_> = answer.read();
+        response.results.iter().map(|result| result.error_code).collect()
+    }
+
+    fn describe(client: &mut Client, users: &[&str]) -> Vec<Described> {
+        let users = users.iter().map(|&name| UserName { name }).collect();
+        let answer = client.ask(&DescribeUserScramCredentialsRequest { users: Some(users) });
+        let response: DescribeUserScramCredentialsResponse<'_> = answer.read();
+        let infos =
+            |infos: &[CredentialInfo]| infos.iter().map(|info| (info.mechanism, info.iterations)).collect();
+        let results = response.results.iter();
+        results
+            .map(|user| (user.user.clone().into_owned(), user.error_code, infos(&user.credential_infos)))
+            .collect()
+    }
+
+    #[test]
+    fn users_are_made_described_and_deleted_as_with_kafka() {
+        let mut client = Client::new(2);
+        let made =
+            alter(&mut client, vec![], vec![upsertion("ann", 1), upsertion("ann", 2), upsertion("bob", 2)]);
+        assert_eq!(made, [KafkaError::None; 2]);
+        let bob = ("bob".to_owned(), KafkaError::None, vec![(2, 4_096)]);
+        let ann = ("ann".to_owned(), KafkaError::None, vec![(1, 4_096), (2, 4_096)]);
+        assert_eq!(describe(&mut client, &[]), [ann, bob.clone()]);
+        assert_eq!(describe(&mut client, &["bob"]), [bob]);
+        let codes: Vec<_> =
+            describe(&mut client, &["bob", "eve", "bob"]).into_iter().map(|user| user.1).collect();
+        assert_eq!(codes, [KafkaError::DuplicateResource, KafkaError::ResourceNotFound]);
+
+        let gone = |name, mechanism| ScramCredentialDeletion { name, mechanism };
+        assert_eq!(
+            alter(&mut client, vec![gone("bob", 2), gone("eve", 1)], vec![]),
+            [KafkaError::None, KafkaError::ResourceNotFound]
+        );
+        assert_eq!(describe(&mut client, &[]).len(), 1);
+        assert!(client.node.shard(1).catalog().users().get("bob").is_none(), "every shard knows");
+    }
+
+    #[test]
+    fn what_no_client_could_log_in_with_is_refused() {
+        let mut client = Client::new(1);
+        let mut code = |upsertion| alter(&mut client, vec![], vec![upsertion])[0];
+        assert_eq!(code(upsertion("", 1)), KafkaError::UnacceptableCredential);
+        assert_eq!(code(upsertion("ann", 3)), KafkaError::UnsupportedSaslMechanism);
+        for iterations in [-1, 4_095, 16_385] {
+            let upsertion = ScramCredentialUpsertion { iterations, ..upsertion("ann", 1) };
+            assert_eq!(code(upsertion), KafkaError::UnacceptableCredential, "{iterations}");
+        }
+        for salt in [&b""[..], &[7; SALT_BYTES_MAX + 1]] {
+            let upsertion = ScramCredentialUpsertion { salt, ..upsertion("ann", 1) };
+            assert_eq!(code(upsertion), KafkaError::UnacceptableCredential);
+        }
+        let short = ScramCredentialUpsertion { salted_password: &SALTED[..9], ..upsertion("ann", 1) };
+        assert_eq!(code(short), KafkaError::UnacceptableCredential);
+        let twice = alter(
+            &mut client,
+            vec![ScramCredentialDeletion { name: "ann", mechanism: 1 }],
+            vec![upsertion("ann", 1)],
+        );
+        assert_eq!(twice, [KafkaError::DuplicateResource]);
+    }
+}

@@ -1,0 +1,87 @@
+//! WriteTxnMarkers: an operator ends a transaction in partitions, where no coordinator knows of it (`kafka-transactions abort`).
+
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::batch::Marker;
+use ringmain_wire::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::write_txn_markers::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::TransactionAnswer as Answer;
+
+use super::form::Kept;
+use super::topics::{NO_TOPIC, PartRefused, Topic, Topics};
+use super::transactions::code_of;
+use super::{Asked, Closing};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::transactions::Errand;
+
+/// The partitions of each marker, with its producer.
+pub(super) type Markers = Vec<(i64, Topics)>;
+
+impl ShardHost {
+    pub(super) fn kafka_write_txn_markers(
+        &mut self,
+        asked: &Asked<'_>,
+        _effects: &mut Effects<Mail>,
+    ) -> Result<Flow, Closing> {
+        let request: WriteTxnMarkersRequest<'_> = asked.decode()?;
+        let is_permitted = self.judge().allows(asked.from, Operation::ClusterAction, Resource::CLUSTER)
+            || self.is_permitted(asked, Resource::CLUSTER);
+        let (mut markers, mut questions) = (Markers::new(), Vec::new());
+        for wanted in request.markers {
+            let marker = Marker {
+                producer: ProducerId(wanted.producer_id),
+                epoch: ProducerEpoch(wanted.producer_epoch),
+                commits: wanted.transaction_result,
+                coordinator_epoch: LeaderEpoch(wanted.coordinator_epoch),
+                decided_at: None,
+                first: None,
+            };
+            let mut topics = Topics::new(wanted.topics.into_iter().map(|topic| Topic {
+                id: self.catalog.by_name(topic.name).map_or(NO_TOPIC, |known| known.id),
+                ..Topic::unknown(topic.name, topic.partition_indexes)
+            }));
+            let all: Vec<_> = topics
+                .iter()
+                .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
+                .collect();
+            for (place, partition) in all.into_iter().enumerate() {
+                if !is_permitted {
+                    topics.refuse(place, KafkaError::ClusterAuthorizationFailed);
+                } else if self.catalog.topic_of(partition).is_none() {
+                    topics.refuse(place, KafkaError::UnknownTopicOrPartition);
+                } else {
+                    questions.push(Ok(Errand::mark(partition, marker)));
+                }
+            }
+            markers.push((wanted.producer_id, topics));
+        }
+        Ok(self.ask_transactions(asked.from, asked.keep(Kept::Markers(markers)), questions, None))
+    }
+}
+
+pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxnMarkersResponse<'a> {
+    let partition = |_: &Topic, partition_index, answer: Result<&Answer, PartRefused>| {
+        let error_code = match answer {
+            Ok(Answer::Refused(Code::NotLeader, _)) => KafkaError::NotLeaderOrFollower,
+            Ok(Answer::Refused(code, _)) if code.may_pass() => KafkaError::RequestTimedOut,
+            Ok(answer) => code_of(answer, false),
+            Err(refused) => refused.code,
+        };
+        WritableTxnMarkerPartitionResult { partition_index, error_code }
+    };
+    let topic =
+        |topic: &'a Topic, partitions| WritableTxnMarkerTopicResult { name: topic.told_name(), partitions };
+    let mut answers = answers.iter();
+    let marker = |(producer_id, topics): &'a (i64, Topics)| WritableTxnMarkerResult {
+        producer_id: *producer_id,
+        topics: topics.answers(&mut answers, partition, topic),
+    };
+    WriteTxnMarkersResponse { markers: markers.iter().map(marker).collect() }
+}

@@ -1,0 +1,15 @@
+//! The logic of one shard of a broker: connections, both client protocols, replication and coordinators. No IO.
+//!
+//! [`host::ShardHost`] takes events and returns effects. The event loop drives it in production, and the simulator in tests.
+
+mod cluster;
+mod data;
+pub mod groups;
+pub mod host;
+mod hot;
+pub mod kafka;
+mod metadata;
+mod native;
+pub mod peer;
+pub mod traces;
+pub mod transactions;

@@ -1,0 +1,91 @@
+//! Partitions of deleted topics. Nobody finds them any more; a shard gives up what it has of them in pieces, for a topic may have very
+//! many.
+
+use std::collections::VecDeque;
+
+use ringmain_coordinators::groups::Allowance;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::PartitionId;
+
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+
+/// What it costs to give one up.
+const PARTITION_STEPS: usize = 2;
+
+/// Those that are still to be given up, in the order in which their topics were deleted.
+#[derive(Debug, Default)]
+pub(crate) struct Leaving(VecDeque<PartitionId>);
+
+impl Leaving {
+    /// At once, if there is one.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        (!self.0.is_empty()).then_some(Mono(0))
+    }
+}
+
+impl ShardHost {
+    /// Their topic is deleted. They are given up in this turn, as far as it has time for that.
+    pub(crate) fn leave_partitions(&mut self, partitions: Vec<PartitionId>, effects: &mut Effects<Mail>) {
+        self.leaving.0.extend(partitions);
+        let mut left = self.turns.left();
+        self.give_partitions_up(&mut left, effects);
+        self.turns.set_left(left);
+    }
+
+    /// Goes on with those that are left.
+    pub(crate) fn poll_leaving(&mut self, effects: &mut Effects<Mail>) {
+        // Who stops does not leave that to the next start.
+        let steps = if self.life.is_serving() { self.turns.steps() } else { usize::MAX };
+        self.give_partitions_up(&mut Allowance::new(steps), effects);
+    }
+
+    fn give_partitions_up(&mut self, left: &mut Allowance, effects: &mut Effects<Mail>) {
+        while left.is_left()
+            && let Some(id) = self.leaving.0.pop_front()
+        {
+            left.spend(PARTITION_STEPS);
+            if let Some(cluster) = &mut self.cluster {
+                cluster.leaders.forget(id);
+                cluster.replicas.remove(id);
+            }
+            if self.owner(id) == self.identity.shard {
+                self.store.remove(id, effects);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_metadata::catalog::Change;
+    use ringmain_wire::ids::TopicId;
+
+    use crate::host::testing::TestNode;
+
+    #[test]
+    fn a_wide_topic_is_gone_at_once_and_its_partitions_turn_by_turn() {
+        const PARTITIONS: usize = 5_000;
+        let mut node = TestNode::new(1, |host| host);
+        let before = node.shard(0).store().partitions().count();
+        let id = TopicId([1; 16]);
+        node.apply(&Change::CreateTopic {
+            id,
+            name: "wide".to_owned(),
+            partitions: PARTITIONS as u32,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        node.pass(Duration::ZERO);
+        assert_eq!(node.shard(0).store().partitions().count(), before + PARTITIONS);
+        node.shard_mut(0).apply(&Change::DeleteTopic { id }, &mut Vec::new());
+        assert!(node.shard(0).catalog().by_id(id).is_none());
+        let left = node.shard(0).store().partitions().count() - before;
+        assert!((PARTITIONS / 2..PARTITIONS).contains(&left), "{left} are left after one turn");
+        node.pass(Duration::ZERO);
+        assert_eq!(node.shard(0).store().partitions().count(), before);
+    }
+}

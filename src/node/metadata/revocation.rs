@@ -1,0 +1,45 @@
+//! Ends what was granted under rights that a metadata change takes away: sessions, and fetches that wait for records.
+
+use ringmain_access::login::Demand;
+use ringmain_metadata::catalog::Change;
+use ringmain_shard::effect::Effects;
+
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+
+/// Call this just before `change` is applied to the catalog.
+pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effects<Mail>) {
+    match change {
+        Change::SetUser { name, user, .. } => {
+            let Some(before) = host.catalog.users().get(name) else { return };
+            let has_other_password = before.logins != user.logins;
+            void_fetches(host, Some(name), effects);
+            if has_other_password {
+                host.cut_off_user(name, effects);
+            }
+        }
+        Change::AlterAcls(alter) => {
+            let only_permits = alter.remove.is_empty()
+                && alter.trial.is_none()
+                && alter.add.iter().all(|acl| acl.is_allowed);
+            if !only_permits && host.login_desk.logins.demand != Demand::Off {
+                void_fetches(host, None, effects);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Completes the running fetches of `user`, or of everybody, without records. Their clients fetch again, and are authorized again.
+fn void_fetches(host: &mut ShardHost, user: Option<&str>, effects: &mut Effects<Mail>) {
+    let mut fetches = Vec::new();
+    for connection in host.connections.values_mut() {
+        if let Some(fetch) = connection.fetch()
+            && (user.is_none() || connection.client().user.as_deref() == user)
+        {
+            connection.admission.is_fetch_void = true;
+            fetches.push(fetch);
+        }
+    }
+    fetches.into_iter().for_each(|fetch| host.hurry_fetch(fetch, effects));
+}

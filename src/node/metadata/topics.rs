@@ -1,0 +1,302 @@
+//! Changes of topics: asked of the controller, logged, applied on every shard.
+
+use std::collections::VecDeque;
+
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::catalog::Change;
+use ringmain_metadata::controller::{Command, Controller, Decision, Origin, Step};
+use ringmain_metadata::level::Level;
+use ringmain_metadata::placement;
+use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, ProduceOutcome};
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
+use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
+
+use super::post::MetadataPost;
+use super::revocation::revoke;
+use crate::cluster::growth::placing::log_unavailable_nodes;
+use crate::host::ShardHost;
+use crate::host::audit::{Outcome, PendingChange};
+use crate::host::dispatch::Flow;
+use crate::host::mail::{Mail, RequestNumber};
+use crate::host::peers::Asking;
+use crate::host::permissions::internal_topics::refuse_command;
+use crate::host::reply::{Form, Reply};
+use crate::host::requester::Requester;
+use crate::host::requests::{Waiting, ticket};
+
+/// What it costs to decide on a command.
+const DECISION_STEPS: usize = 4;
+
+/// What the controller is asked by one request.
+#[derive(Debug)]
+pub(crate) struct Deciding {
+    reply: Reply,
+    /// Kept here, because the remaining commands are carried out even if the client disconnects.
+    from: Requester,
+    left: VecDeque<Command>,
+    /// In the order of the commands.
+    decided: Vec<Decision>,
+    /// The audit line of the command that is being decided on.
+    change: PendingChange,
+}
+
+impl ShardHost {
+    /// The shard that serves a partition.
+    pub(crate) fn owner(&self, partition: PartitionId) -> ShardId {
+        placement::owner(partition, self.identity.shards)
+    }
+
+    /// Asks the controller for a client of this shard. It decides on one command after the other, and on each of them.
+    pub(crate) fn ask_controller(
+        &mut self,
+        from: &Requester,
+        form: Form,
+        commands: VecDeque<Command>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let is_elsewhere = self.identity.shard != ShardId(0) && !commands.is_empty();
+        if is_elsewhere && !self.peers.has_room(ShardId(0), Asking::Request) {
+            self.peers.stall(ShardId(0), Asking::Request, from.connection);
+            return Flow::Wait;
+        }
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let reply = Reply { key: connection.reserve_answer(), form };
+        let (from, change) = (from.clone(), PendingChange::default());
+        self.go_on_deciding(Deciding { reply, from, left: commands, decided: Vec::new(), change }, effects);
+        Flow::Next
+    }
+
+    fn go_on_deciding(&mut self, mut deciding: Deciding, effects: &mut Effects<Mail>) {
+        while let Some(command) = deciding.left.pop_front() {
+            if let Some(refusal) = refuse_command(self, &deciding.from, &command) {
+                deciding.decided.push(Err(refusal));
+                continue;
+            }
+            deciding.change = PendingChange::begin(self, &deciding.from, || command.describe(&self.catalog));
+            let number = self.requests.insert(Waiting::Decisions(deciding));
+            self.send_command(number, command, effects);
+            return;
+        }
+        self.answer_decisions(deciding.reply, deciding.decided);
+    }
+
+    /// The controller has decided, and every shard knows.
+    pub(crate) fn handle_decided(
+        &mut self,
+        number: RequestNumber,
+        decision: Decision,
+        effects: &mut Effects<Mail>,
+    ) {
+        match self.requests.remove(number) {
+            Some(Waiting::Decisions(mut deciding)) => {
+                let outcome = Outcome::of(decision.as_ref().err().map(|refusal| refusal.reason));
+                self.audit.finish(core::mem::take(&mut deciding.change), outcome);
+                deciding.decided.push(decision);
+                // The answer that brought the decision has made room for asking again.
+                self.go_on_deciding(deciding, effects);
+            }
+            Some(Waiting::PeerDecision { peer, request }) => {
+                self.answer_decision_of_peer(peer, request, decision);
+            }
+            Some(Waiting::Admission(admitting)) => self.handle_admission(&admitting, decision, effects),
+            Some(Waiting::Steward) => self.handle_steward_decided(&decision),
+            Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
+            Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
+            Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(decision),
+            other => unreachable!("a decision that nobody waits for: {other:?}"),
+        }
+    }
+
+    /// On shard 0: someone asks for a decision.
+    pub(crate) fn handle_command(&mut self, origin: Origin, command: Command) {
+        let Some(command) = self.decide_elsewhere(origin, command) else { return };
+        let controller = self.controller.as_mut().expect("only shard 0 is asked to decide");
+        controller.handle_command(origin, command);
+    }
+
+    /// On shard 0: nobody waits for long for a change that the disk has no room to log.
+    pub(crate) fn answer_changes_without_room(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.store.is_log_held_up_for_long(now) {
+            let answers: Vec<_> = self.controller.iter_mut().flat_map(Controller::give_up_waiting).collect();
+            for (origin, decision) in answers {
+                self.tell_decision(origin, decision, effects);
+            }
+        }
+    }
+
+    /// On shard 0: lets the controller go on. What it refuses needs no log, so one request may bring very many decisions.
+    pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
+        if self.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
+            let (level, outdated) = (self.metadata_level(), self.nodes_below(Level::LAYOUT));
+            if let Some(controller) = &mut self.controller {
+                controller.handle_level(level);
+                controller.handle_outdated(outdated);
+            }
+        }
+        let mut left = Allowance::new(self.turns.steps());
+        while left.is_left()
+            && let Some(step) = self.controller.as_mut().and_then(|controller| controller.poll(&self.catalog))
+        {
+            left.spend(DECISION_STEPS);
+            match step {
+                Step::Log(change) => {
+                    log_unavailable_nodes(self, &change);
+                    self.log_change(now, &change, effects);
+                }
+                Step::Answer(origin, decision) => self.tell_decision(origin, decision, effects),
+            }
+        }
+    }
+
+    /// On shard 0: the change in hand is durable, or cannot be.
+    pub(crate) fn handle_change_logged(
+        &mut self,
+        result: Result<Appended, Reason>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let shards = self.identity.shards;
+        let controller = self.controller.as_mut().expect("only shard 0 logs changes");
+        match result {
+            Ok(logged) => {
+                let change = controller.handle_logged(usize::from(shards));
+                // What a controller before this one has logged comes first.
+                self.apply_metadata(logged.base_offset, effects);
+                self.note_applied(&change, logged.base_offset.plus(1));
+                self.apply(&change, effects);
+                for shard in 1..shards {
+                    let line = MetadataPost::Apply { change: change.clone() };
+                    self.peers.metadata_post.push(ShardId(shard), line);
+                }
+                self.poll_metadata_post(effects);
+                self.tell_applied(effects);
+            }
+            Err(code) => {
+                let failed = match code {
+                    Reason::NotLeader => controller.handle_lead_lost(),
+                    code => controller.handle_log_failed(code),
+                };
+                if let Some((origin, decision)) = failed {
+                    self.tell_decision(origin, decision, effects);
+                }
+            }
+        }
+    }
+
+    /// On shard 0: a shard has applied the change in hand.
+    pub(crate) fn handle_applied(&mut self, effects: &mut Effects<Mail>) {
+        self.controller.as_mut().expect("only shard 0 spreads changes").handle_applied();
+        self.finish_change(effects);
+    }
+
+    /// A change is decided: this shard's catalog and partitions follow it.
+    pub(crate) fn apply(&mut self, change: &Change, effects: &mut Effects<Mail>) {
+        self.tell_groups(change, None);
+        self.follow(change, effects);
+    }
+
+    /// The same for one that this node hears of from the log of the cluster, which has the time at which it was decided.
+    pub(crate) fn apply_late(&mut self, change: &Change, at: TimestampMs, effects: &mut Effects<Mail>) {
+        self.tell_groups(change, Some(at));
+        self.follow(change, effects);
+    }
+
+    fn follow(&mut self, change: &Change, effects: &mut Effects<Mail>) {
+        if self.is_given_up() {
+            // It was on its way before that.
+            return;
+        }
+        revoke(self, change, effects);
+        let changes = self.catalog.apply(change);
+        self.ask_for_level();
+        self.adjust_partitions(change, &changes.created);
+        self.leave_partitions(changes.removed, effects);
+        if matches!(change, Change::Members { .. }) {
+            self.leave_to_founder(effects);
+            self.want_members();
+            self.groups.note_moved();
+            self.transactions.note_moved();
+        }
+        if let Change::Layout(change) = change {
+            self.follow_layout(change, changes.moved, effects);
+        }
+    }
+
+    /// Asks the controller, wherever it is. The answer comes as [`handle_decided`](Self::handle_decided).
+    pub(crate) fn send_command(
+        &mut self,
+        number: RequestNumber,
+        command: Command,
+        effects: &mut Effects<Mail>,
+    ) {
+        let here = self.identity.shard;
+        if here == ShardId(0) {
+            self.handle_command(Origin { shard: here, request: number }, command);
+        } else {
+            self.peers.handle_asked(ShardId(0), Asking::Request);
+            effects.push(Effect::Mail { to: ShardId(0), mail: Mail::Command { request: number, command } });
+        }
+    }
+
+    fn log_change(&mut self, now: TimestampMs, change: &Change, effects: &mut Effects<Mail>) {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.append(now, None, Some(&change.encode()), &[]);
+        let batch = builder.finish().expect("a change is small");
+        let header = BatchHeader::parse(&batch).expect("the builder's own output parses");
+        let number = self.requests.insert(Waiting::Change);
+        match self.store.produce(PartitionId::METADATA, &header, &batch, None, Some(ticket(number, 0))) {
+            ProduceOutcome::Waiting => {}
+            ProduceOutcome::Duplicate(_) => unreachable!("changes have no producer"),
+            ProduceOutcome::Refused(code) => {
+                self.requests.remove(number);
+                let failed =
+                    self.controller.as_mut().and_then(|controller| controller.handle_log_failed(code));
+                if let Some((origin, decision)) = failed {
+                    self.tell_decision(origin, decision, effects);
+                }
+            }
+        }
+    }
+
+    /// On shard 0: responds to the change in hand, once every shard has applied it and no node can serve from before it.
+    pub(crate) fn finish_change(&mut self, effects: &mut Effects<Mail>) {
+        if self.awaits_leases() {
+            return;
+        }
+        let finished = self.controller.as_mut().and_then(Controller::finish_change);
+        if let Some((origin, decision)) = finished {
+            self.tell_decision(origin, decision, effects);
+        }
+    }
+
+    pub(crate) fn tell_decision(&mut self, origin: Origin, decision: Decision, effects: &mut Effects<Mail>) {
+        let Origin { shard, request } = origin;
+        if shard == self.identity.shard {
+            self.handle_decided(request, decision, effects);
+        } else {
+            self.peers.metadata_post.push(shard, MetadataPost::Decided { request, decision });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::{Offset, TopicId};
+
+    use super::*;
+    use crate::host::testing::TestNode;
+
+    #[test]
+    fn the_metadata_log_says_when_a_change_was_decided() {
+        let mut node = TestNode::new(1, |host| host);
+        node.shard_mut(0).groups.want_topic();
+        node.apply(&Change::DeleteTopic { id: TopicId([1; 16]) });
+        let shard = node.shard(0);
+        assert!(shard.catalog().topics().next().is_some(), "that of groups was created");
+        let log = shard.store().partition(PartitionId::METADATA).unwrap();
+        let times = log.tail().from(Offset::ZERO).map(|batch| batch.max_timestamp);
+        assert_eq!(times.collect::<Vec<_>>(), [node.now.wall]);
+    }
+}

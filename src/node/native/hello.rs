@@ -1,0 +1,141 @@
+//! Hello: both sides agree on a version, and the client learns where each shard listens. Who begins with something else is turned
+//! away.
+
+use core::time::Duration;
+
+use ringmain_access::vouching::GATEWAY_NAME;
+use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech};
+use ringmain_shard::time::Now;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::{FIRST_BYTES, Frame, PROTOCOL_VERSION};
+use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
+
+use crate::host::ShardHost;
+use crate::host::connection::{Connection, Phase};
+use crate::host::dispatch::Flow;
+use crate::host::requester::Requester;
+
+impl ShardHost {
+    /// Closes a connection whose client speaks another protocol. It gets no answer: a Kafka client would take the beginning of one for
+    /// a length of more than a gigabyte, and make room for that.
+    pub(super) fn turn_stranger_away(&mut self, now: Now, from: &Requester, bytes: &[u8]) -> bool {
+        if bytes.len() < KNOWN_BY_BYTES || bytes.starts_with(&FIRST_BYTES) {
+            return false;
+        }
+        let Some(connection) = self.connections.get_mut(&from.connection) else { return false };
+        if connection.phase() != Phase::Greeting {
+            return false;
+        }
+        connection.close();
+        match Speech::of(bytes) {
+            Some(spoken) => {
+                self.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Native, spoken);
+            }
+            None => {
+                let connection = from.connection;
+                tracing::debug!(?connection, "a native connection is closed: it begins with something else");
+            }
+        }
+        true
+    }
+
+    /// Tells a client whose connection is one too many which limit that is, and closes it. Whether it is.
+    pub(super) fn turn_unseated_away(&mut self, now: Now, from: &Requester, frame: &Frame<'_>) -> bool {
+        let Some(full) = self.login_desk.seating.turn_away(now.mono, from) else { return false };
+        self.refuse(
+            from,
+            frame.header.api,
+            frame.header.correlation,
+            ErrorCode::OverBudget,
+            &full.to_string(),
+        );
+        self.connections.entry(from.connection).and_modify(Connection::close);
+        true
+    }
+
+    pub(super) fn native_hello(&mut self, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(request) = self.decode::<HelloRequest>(from, frame) else { return Flow::Next };
+        let HelloRequest { version_min, version_max, client_name, client_version } = request;
+        if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {
+            let problem = format!(
+                "the client speaks protocol versions {version_min} to {version_max}, this broker {PROTOCOL_VERSION}"
+            );
+            let correlation = frame.header.correlation;
+            self.refuse(from, frame.header.api, correlation, ErrorCode::UnsupportedVersion, &problem);
+            self.connections.entry(from.connection).and_modify(Connection::close);
+            return Flow::Next;
+        }
+        if from.encryption.is_none() && self.wrong_ports.needs_tls() {
+            let problem = "this broker takes encrypted connections alone; give the authority of its certificate with --ca";
+            let correlation = frame.header.correlation;
+            self.refuse(from, frame.header.api, correlation, ErrorCode::Unsupported, problem);
+            self.connections.entry(from.connection).and_modify(Connection::close);
+            return Flow::Next;
+        }
+        let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
+        if !may_be_gateway && self.turn_unseated_away(now, from, frame) {
+            return Flow::Next;
+        }
+        let response = HelloResponse {
+            version: PROTOCOL_VERSION,
+            cluster_id: self.cluster_id(),
+            node: self.identity.node,
+            shard: self.identity.shard,
+            shards: self.identity.endpoints.clone(),
+            frame_bytes_max: self.identity.frame_bytes_max,
+            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        self.connections.entry(from.connection).and_modify(Connection::greet);
+        // Its quota outlasts an upgrade.
+        let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
+        self.name_client(from.connection, name.unwrap_or(&client_name));
+        self.reply(from, frame, &response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::event::Listener;
+    use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
+
+    use super::*;
+    use crate::host::testing::{TestNode, request};
+
+    fn hello(version: u8) -> Vec<u8> {
+        let hello = HelloRequest { version_min: version, version_max: version, ..HelloRequest::default() };
+        request(Api::Hello, &hello, &[])
+    }
+
+    #[test]
+    fn who_speaks_another_protocol_is_turned_away_without_an_answer() {
+        let mut node = TestNode::new(1, |host| host);
+        let (native, http) = (hello(PROTOCOL_VERSION), b"GET / HTTP/1.1\r\n\r\n");
+        // Shorter than the header of a native frame.
+        let kafkajs = b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs";
+        let strangers: [(Listener, &[u8], Speech, Speech); 5] = [
+            (Listener::Native, kafkajs, Speech::Native, Speech::Kafka),
+            (Listener::Native, http, Speech::Native, Speech::Http),
+            (Listener::Kafka, &native, Speech::Kafka, Speech::Native),
+            (Listener::Kafka, http, Speech::Kafka, Speech::Http),
+            (Listener::KafkaTls, kafkajs, Speech::Tls, Speech::Kafka),
+        ];
+        for (listener, first, served, spoken) in strangers {
+            let connection = node.accept(0, listener, None);
+            node.send(connection, first);
+            assert!(node.take_sent(connection).is_empty(), "{spoken:?}");
+            assert!(node.is_closed(connection), "{spoken:?}");
+            assert!(node.shard(0).wrong_ports.told.contains_key(&(served, spoken)), "{spoken:?}");
+        }
+    }
+
+    #[test]
+    fn a_native_client_of_another_version_is_told_so() {
+        let mut node = TestNode::new(1, |host| host);
+        let connection = node.connect(0, Listener::Native);
+        node.send(connection, &hello(PROTOCOL_VERSION + 1));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        assert_eq!(answer.header.error, ErrorCode::UnsupportedVersion.number());
+        assert!(node.is_closed(connection) && node.shard(0).wrong_ports.told.is_empty());
+    }
+}

@@ -1,0 +1,46 @@
+//! Hot partitions. Keys are users' data: only who may read a topic is told them.
+
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::hot::{HotRequest, HotResponse, ShardHeat};
+
+use super::Form;
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::{Mail, Question};
+use crate::host::requester::Requester;
+
+impl ShardHost {
+    pub(super) fn native_hot(
+        &mut self,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(HotRequest { this_node_only }) = self.decode(from, frame) else { return Flow::Next };
+        let all: Vec<ShardId> = (0..self.identity.shards).map(ShardId).collect();
+        self.stats(from, Form::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
+    }
+
+    /// What a client may see of what shards have told.
+    pub(super) fn hot_partitions(
+        &self,
+        from: &Requester,
+        this_node_only: bool,
+        mut shards: Vec<ShardHeat>,
+    ) -> HotResponse {
+        let judge = self.judge();
+        shards.sort_by_key(|heat| (heat.node, heat.shard));
+        for heat in &mut shards {
+            heat.partitions.retain(|busy| judge.shows(from, Resource::topic(&busy.topic)));
+            for busy in &mut heat.partitions {
+                let may_read = judge.grants(from, Operation::Read, Resource::topic(&busy.topic));
+                busy.keys.take_if(|_| !may_read);
+            }
+        }
+        let unheard = if this_node_only { Vec::new() } else { self.unheard_nodes(&shards) };
+        HotResponse { shards, unheard }
+    }
+}

@@ -1,0 +1,72 @@
+//! Leaders: for clients that go to them, instead of having everything sent on.
+
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TopicId};
+use ringmain_wire::native::cluster::NO_NODE;
+use ringmain_wire::native::leaders::{PartitionLeader, TopicLeaders};
+
+use crate::host::ShardHost;
+
+impl ShardHost {
+    pub(super) fn topic_leaders(&self, topic: TopicId) -> TopicLeaders {
+        let partitions = self.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
+        TopicLeaders { partitions: partitions.map(|partition| self.partition_leader(partition)).collect() }
+    }
+
+    fn partition_leader(&self, partition: PartitionId) -> PartitionLeader {
+        let (leader, epoch) = self.known_leader(partition);
+        let shard = leader.and_then(|node| self.shard_on(node, partition));
+        match leader.zip(shard) {
+            Some((node, shard)) => PartitionLeader { node, shard, epoch },
+            None => PartitionLeader { node: NO_NODE, shard: ShardId(0), epoch },
+        }
+    }
+
+    /// The shard of a node that owns a partition there.
+    fn shard_on(&self, node: NodeId, partition: PartitionId) -> Option<ShardId> {
+        if node == self.identity.node {
+            return Some(self.owner(partition));
+        }
+        self.counterpart(node, partition).map(|peer| peer.shard)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::Listener;
+    use ringmain_wire::ids::LeaderEpoch;
+    use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+    use ringmain_wire::native::leaders::LeadersResponse;
+    use ringmain_wire::native::messages::{HelloRequest, MetadataRequest};
+
+    use super::*;
+    use crate::host::testing::TestNode;
+
+    #[test]
+    fn a_node_alone_leads_everything_on_the_shards_that_own_it() {
+        let mut node = TestNode::new(2, |host| host);
+        node.apply(&Change::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 2,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        let connection = node.connect(0, Listener::Native);
+        let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+        let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };
+        node.send(connection, &frame::encode(Api::Hello.number(), false, 0, 1, &hello, 0));
+        node.take_sent(connection);
+        let request = MetadataRequest { topics: Some(vec!["nothing".to_owned(), "orders".to_owned()]) };
+        node.send(connection, &frame::encode(Api::Leaders.number(), false, 0, 2, &request, 0));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        let answer: LeadersResponse = frame::decode(answer.body).unwrap();
+        let owners = answer.topics[1].partitions.iter().map(|partition| partition.shard);
+        let leader = |shard| PartitionLeader { node: NodeId(1), shard, epoch: LeaderEpoch(3) };
+        let leaders = TopicLeaders { partitions: owners.map(leader).collect() };
+        assert_eq!(leaders.partitions.len(), 2);
+        assert_eq!(answer.leaders, [TopicLeaders::default(), leaders]);
+        assert!(answer.nodes.is_empty(), "{:?}", answer.nodes);
+    }
+}

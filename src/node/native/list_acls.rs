@@ -1,0 +1,55 @@
+//! ListAcls: all permissions.
+
+use ringmain_access::permissions::{Acl, Force};
+use ringmain_coordinators::groups::Allowance;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
+
+use super::Form;
+use crate::host::ShardHost;
+use crate::host::connection::Segment;
+use crate::host::dispatch::Flow;
+use crate::host::long_answers::LongAnswer;
+use crate::host::requester::Requester;
+
+/// Permissions that are told in the time of a step.
+const ACLS_A_STEP: usize = 4;
+
+/// An answer in the making.
+#[derive(Debug)]
+struct Told {
+    form: Form,
+    last: Option<Acl>,
+    acls: Vec<AclEntry>,
+}
+
+impl ShardHost {
+    pub(super) fn native_list_acls(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        self.answer_in_pieces(from, Told { form: Form::of(frame), last: None, acls: Vec::new() })
+    }
+}
+
+impl LongAnswer for Told {
+    fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
+        let permissions = host.catalog.permissions();
+        while left.is_left() {
+            left.spend(1);
+            let mut last = None;
+            for acl in permissions.after(self.last.as_ref()).take(ACLS_A_STEP) {
+                self.acls.push(acl.entry());
+                last = Some(acl);
+            }
+            let Some(last) = last else {
+                let (acls, trial) = (core::mem::take(&mut self.acls), permissions.trial());
+                let force = Force::of(host.login_desk.logins.demand, trial).number();
+                return Some(vec![Segment::made(self.form.encode(&AclsResponse { acls, trial, force }))]);
+            };
+            self.last = Some(last.clone());
+        }
+        None
+    }
+
+    fn bytes(&self) -> usize {
+        self.acls.len() * size_of::<AclEntry>()
+    }
+}

@@ -1,0 +1,65 @@
+//! ListTopics: all topics in short.
+
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::walk::TopicWalk;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::messages::{ListTopicsRequest, ListTopicsResponse, TopicSummary};
+
+use super::Form;
+use crate::host::ShardHost;
+use crate::host::connection::Segment;
+use crate::host::dispatch::Flow;
+use crate::host::long_answers::LongAnswer;
+use crate::host::requester::Requester;
+
+/// An answer in the making.
+#[derive(Debug)]
+struct Told {
+    form: Form,
+    from: Requester,
+    /// Whether the broker's own are wanted as well.
+    internal: bool,
+    walk: TopicWalk,
+    topics: Vec<TopicSummary>,
+}
+
+impl ShardHost {
+    pub(super) fn native_list_topics(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(request) = self.decode::<ListTopicsRequest>(from, frame) else { return Flow::Next };
+        if self.refuses_to_list(from, frame) {
+            return Flow::Next;
+        }
+        let (form, internal) = (Form::of(frame), request.internal);
+        self.answer_in_pieces(
+            from,
+            Told { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
+        )
+    }
+}
+
+impl LongAnswer for Told {
+    fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
+        while left.is_left() {
+            left.spend(1);
+            let Some(topic) = self.walk.next(&host.catalog) else {
+                let topics = core::mem::take(&mut self.topics);
+                return Some(vec![Segment::made(self.form.encode(&ListTopicsResponse { topics }))]);
+            };
+            let is_wanted = self.internal || !topic.is_internal();
+            if is_wanted && host.judge().shows(&self.from, Resource::topic(&topic.name)) {
+                self.topics.push(TopicSummary {
+                    name: topic.name.clone(),
+                    id: topic.id,
+                    partitions: topic.partitions,
+                    replication_factor: topic.replication_factor,
+                });
+            }
+        }
+        None
+    }
+
+    fn bytes(&self) -> usize {
+        self.topics.len() * size_of::<TopicSummary>()
+    }
+}

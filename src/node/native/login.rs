@@ -1,0 +1,156 @@
+//! Native clients say who they are.
+
+use ringmain_access::login::{Demand, Step, Way};
+use ringmain_access::scram::Refusal;
+use ringmain_access::users::mechanism_of;
+use ringmain_shard::time::Mono;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::users::{LoginRequest, LoginResponse};
+
+use crate::host::ShardHost;
+use crate::host::connection::Connection;
+use crate::host::dispatch::Flow;
+use crate::host::requester::Requester;
+
+impl ShardHost {
+    pub(super) fn native_login(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(LoginRequest { mechanism, message }) = self.decode(from, frame) else { return Flow::Next };
+        let header = frame.header;
+        if self.login_desk.logins.demand == Demand::Off {
+            // Who may do everything without it has no reason to fail for that.
+            let problem = "nobody logs in to this broker; it is started without --auth";
+            self.refuse(from, header.api, header.correlation, ErrorCode::UnsupportedVersion, problem);
+            return Flow::Next;
+        }
+        if let Some(mechanism) = mechanism_of(mechanism) {
+            // The first message begins it, the second goes on.
+            self.begin_login(now, from, Way::Scram(mechanism));
+        }
+        match self.go_on_with_login(now, from, &message) {
+            Ok(Step::Challenge(message) | Step::Known(_, message)) => {
+                self.reply(from, frame, &LoginResponse { message: message.into_bytes() })
+            }
+            Ok(Step::Check(_)) => unreachable!("nobody shows his password here"),
+            Err(refusal) => {
+                let (code, problem) = told(refusal);
+                self.refuse(from, header.api, header.correlation, code, problem);
+                self.connections.entry(from.connection).and_modify(Connection::close);
+                Flow::Next
+            }
+        }
+    }
+}
+
+/// What a client is told who is not let in.
+pub(super) const fn told(refusal: Refusal) -> (ErrorCode, &'static str) {
+    match refusal {
+        Refusal::NotNow => (
+            ErrorCode::NotLeader,
+            "this node cannot check the login now: too many have failed, or it does not know its users yet",
+        ),
+        _ => (ErrorCode::InvalidRequest, "the login has failed: the user or the password is wrong"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_access::login::Logins;
+    use ringmain_access::scram::Credentials;
+    use ringmain_access::users::{Secret, User};
+    use ringmain_client::scram::{AwaitsChallenge, Mechanism};
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::ConnectionId;
+    use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT};
+    use ringmain_wire::native::messages::ListTopicsRequest;
+
+    use super::*;
+    use crate::host::testing::{TestNode, request};
+
+    /// A node that demands a login, and has a user.
+    fn node() -> TestNode {
+        let mut node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Required, &[7; 32])));
+        let mechanism = Mechanism::Sha256;
+        let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
+        let user = User { is_super: true, logins: [(mechanism, kept)].into() };
+        node.apply(&Change::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
+        node
+    }
+
+    fn ask<T: Body>(
+        node: &mut TestNode,
+        connection: ConnectionId,
+        api: Api,
+        body: &T,
+    ) -> Result<Vec<u8>, u16> {
+        node.send(connection, &request(api, body, &[]));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+        if answer.header.error == 0 { Ok(answer.body.to_vec()) } else { Err(answer.header.error) }
+    }
+
+    fn log_in(node: &mut TestNode, connection: ConnectionId, password: &str) -> Result<(), u16> {
+        let client = AwaitsChallenge::new(Mechanism::Sha256, "ann", password.as_bytes(), "nonce".to_owned());
+        let mut say = |message: String| -> Result<Vec<u8>, u16> {
+            let body = LoginRequest { mechanism: 1, message: message.into_bytes() };
+            let answer = ask(node, connection, Api::Login, &body)?;
+            Ok(frame::decode::<LoginResponse>(&answer).unwrap().message)
+        };
+        let challenge = say(client.message())?;
+        let (client, proof) = client.handle_challenge(&challenge).unwrap();
+        client.handle_outcome(&say(proof)?).unwrap();
+        Ok(())
+    }
+
+    #[test]
+    fn who_has_to_log_in_is_served_nothing_before() {
+        let mut node = node();
+        let connection = node.greet(0);
+        node.take_sent(connection);
+        let list = ListTopicsRequest { internal: false };
+        let unsupported = Err(ErrorCode::Unsupported.number());
+        assert_eq!(ask(&mut node, connection, Api::ListTopics, &list), unsupported);
+        assert_eq!(log_in(&mut node, connection, "pencil"), Ok(()));
+        assert!(ask(&mut node, connection, Api::ListTopics, &list).is_ok());
+
+        let other = node.greet(0);
+        node.take_sent(other);
+        assert_eq!(log_in(&mut node, other, "pen"), Err(ErrorCode::InvalidRequest.number()));
+        assert!(node.is_closed(other), "each try costs a connection");
+    }
+
+    #[test]
+    fn repeated_failures_are_reported_late() {
+        let mut node = node();
+        let [first @ .., sixth] = [0; 6].map(|shard| node.greet(shard));
+        for connection in first {
+            node.take_sent(connection);
+            assert_eq!(log_in(&mut node, connection, "pen"), Err(ErrorCode::InvalidRequest.number()));
+        }
+        node.take_sent(sixth);
+        let client = AwaitsChallenge::new(Mechanism::Sha256, "ann", b"pen", "nonce".to_owned());
+        let login = |message: String| LoginRequest { mechanism: 1, message: message.into_bytes() };
+        let challenge = ask(&mut node, sixth, Api::Login, &login(client.message())).unwrap();
+        let challenge = frame::decode::<LoginResponse>(&challenge).unwrap().message;
+        node.send(sixth, &request(Api::Login, &login(client.handle_challenge(&challenge).unwrap().1), &[]));
+        assert!(node.take_sent(sixth).is_empty() && !node.is_closed(sixth));
+        node.pass(core::time::Duration::from_secs(2));
+        assert!(!node.take_sent(sixth).is_empty() && node.is_closed(sixth));
+    }
+
+    #[test]
+    fn who_does_not_log_in_is_cut_off_and_who_has_stays() {
+        let mut node = node();
+        let [silent, known] = [0, 0].map(|shard| node.greet(shard));
+        node.take_sent(known);
+        assert_eq!(log_in(&mut node, known, "pencil"), Ok(()));
+        node.pass(core::time::Duration::from_secs(11));
+        assert_eq!([silent, known].map(|connection| node.is_closed(connection)), [true, false]);
+
+        let gone =
+            Change::SetUser { name: "ann".to_owned(), user: User::default(), secret: Secret::default() };
+        node.apply(&gone);
+        node.pass(core::time::Duration::from_secs(1));
+        assert!(node.is_closed(known), "its user is gone");
+    }
+}

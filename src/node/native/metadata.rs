@@ -1,0 +1,156 @@
+//! Metadata and leaders: the shards that own partitions here, and for clients that go to them the nodes that lead them.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::controller::Refusal;
+use ringmain_metadata::walk::TopicWalk;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::native::frame::{Api, Frame};
+use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
+use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata};
+
+use super::{Form, code_of};
+use crate::host::ShardHost;
+use crate::host::connection::Segment;
+use crate::host::dispatch::Flow;
+use crate::host::long_answers::LongAnswer;
+use crate::host::requester::Requester;
+
+/// Most partitions that one answer describes.
+const ANSWER_PARTITIONS_MAX: u64 = 200_000;
+/// Partitions that are told of in the time of a step.
+const PARTITIONS_A_STEP: usize = 8;
+
+/// An answer in the making.
+#[derive(Debug)]
+struct Told {
+    form: Form,
+    from: Requester,
+    left: Left,
+    topics: Vec<TopicMetadata>,
+    /// Those of the topics, where they are wanted.
+    leaders: Option<Vec<TopicLeaders>>,
+    partitions: u64,
+}
+
+/// Topics that are still to be told of.
+#[derive(Debug)]
+enum Left {
+    All(TopicWalk),
+    These(BTreeSet<String>),
+}
+
+/// What comes next.
+enum Next {
+    Topic(TopicMetadata),
+    /// One that is not told of.
+    Hidden,
+}
+
+impl ShardHost {
+    pub(super) fn native_metadata(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(request) = self.decode::<MetadataRequest>(from, frame) else { return Flow::Next };
+        let with_leaders = frame.header.api == Api::Leaders.number();
+        // Who wants leaders as well goes by what this node knows.
+        if request.topics.is_none() && !with_leaders && self.refuses_to_list(from, frame) {
+            return Flow::Next;
+        }
+        let left = match request.topics {
+            None => Left::All(TopicWalk::new()),
+            Some(names) => Left::These(names.into_iter().collect()),
+        };
+        let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
+        let (form, asker) = (Form::of(frame), from.clone());
+        self.answer_in_pieces(from, Told { form, from: asker, left, topics, leaders, partitions: 0 })
+    }
+}
+
+impl Told {
+    /// The next topic; none behind the last.
+    fn next(&mut self, host: &ShardHost) -> Option<Next> {
+        let Self { from, left, .. } = self;
+        let is_fenced = host.is_fenced() && !from.is_node_itself;
+        match left {
+            Left::All(walk) => {
+                let topic = walk.next(&host.catalog)?;
+                let is_told = !is_fenced
+                    && !topic.is_internal()
+                    && host.judge().shows(from, Resource::topic(&topic.name));
+                Some(if is_told { Next::Topic(host.topic_metadata(topic)) } else { Next::Hidden })
+            }
+            Left::These(names) => {
+                let name = names.pop_first()?;
+                if is_fenced
+                    || !host.permits(from, &Api::Metadata, Operation::Describe, Resource::topic(&name))
+                {
+                    let error =
+                        code_of(if is_fenced { Reason::NotLeader } else { Reason::NotPermitted }).number();
+                    return Some(Next::Topic(TopicMetadata { error, name, ..Default::default() }));
+                }
+                Some(Next::Topic(match host.topic_named_for(from, &name) {
+                    Some(topic) => host.topic_metadata(topic),
+                    None => {
+                        let error = code_of(host.why_unknown()).number();
+                        TopicMetadata { error, name, ..Default::default() }
+                    }
+                }))
+            }
+        }
+    }
+
+    fn is_too_much(&self) -> bool {
+        self.partitions > ANSWER_PARTITIONS_MAX
+    }
+
+    fn finish(&mut self, host: &ShardHost) -> Bytes {
+        if self.is_too_much() {
+            let message = format!(
+                "an answer would have {} partitions, more than {ANSWER_PARTITIONS_MAX}; ask for fewer topics",
+                self.partitions
+            );
+            return self.form.refuse(&Refusal { reason: Reason::InvalidRequest, message });
+        }
+        let topics = core::mem::take(&mut self.topics);
+        match self.leaders.take() {
+            None => self.form.encode(&MetadataResponse { topics }),
+            Some(leaders) => {
+                let (cluster_id, nodes) = (host.cluster_id(), host.native_endpoints());
+                self.form.encode(&LeadersResponse { cluster_id, nodes, topics, leaders })
+            }
+        }
+    }
+}
+
+impl LongAnswer for Told {
+    fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
+        while left.is_left() {
+            left.spend(1);
+            let topic = match self.next(host) {
+                None => return Some(vec![Segment::made(self.finish(host))]),
+                Some(Next::Hidden) => continue,
+                Some(Next::Topic(topic)) => topic,
+            };
+            left.spend(topic.partitions.len() / PARTITIONS_A_STEP);
+            self.partitions += topic.partitions.len() as u64;
+            if self.is_too_much() {
+                // The rest is only counted.
+                self.topics.clear();
+                continue;
+            }
+            if let Some(leaders) = &mut self.leaders {
+                leaders.push(host.topic_leaders(topic.id));
+            }
+            self.topics.push(topic);
+        }
+        None
+    }
+
+    fn bytes(&self) -> usize {
+        self.topics.len() * size_of::<TopicMetadata>()
+            + self.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>()
+                * size_of::<PartitionMetadata>()
+    }
+}

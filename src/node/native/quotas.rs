@@ -1,0 +1,159 @@
+//! Quotas: what becomes of some, and which there are.
+
+use ringmain_access::quotas::{AlterQuota, Entity, entry};
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::controller::Command;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
+
+use super::Form;
+use crate::host::ShardHost;
+use crate::host::connection::Segment;
+use crate::host::dispatch::Flow;
+use crate::host::long_answers::LongAnswer;
+use crate::host::mail::Mail;
+use crate::host::requester::Requester;
+
+/// A list in the making.
+#[derive(Debug)]
+struct Told {
+    form: Form,
+    last: Option<Entity>,
+    quotas: Vec<QuotaEntry>,
+}
+
+impl ShardHost {
+    pub(super) fn native_alter_quota(
+        &mut self,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(request) = self.decode::<QuotaEntry>(from, frame) else { return Flow::Next };
+        match AlterQuota::parse(&request) {
+            Ok(alter) => {
+                let commands = [Command::AlterQuota(alter)].into();
+                self.ask_controller(from, Form::of(frame).into(), commands, effects)
+            }
+            Err(problem) => {
+                let header = frame.header;
+                self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, &problem);
+                Flow::Next
+            }
+        }
+    }
+
+    pub(super) fn native_list_quotas(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        self.answer_in_pieces(from, Told { form: Form::of(frame), last: None, quotas: Vec::new() })
+    }
+}
+
+impl LongAnswer for Told {
+    fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
+        while left.is_left() {
+            left.spend(1);
+            let Some((entity, _)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
+                let quotas = core::mem::take(&mut self.quotas);
+                return Some(vec![Segment::made(self.form.encode(&QuotasResponse { quotas }))]);
+            };
+            let values = host.catalog.quotas().values(entity);
+            self.quotas.push(entry(entity, values.map(|(key, rate)| (key, Some(rate)))));
+            self.last = Some(entity.clone());
+        }
+        None
+    }
+
+    fn bytes(&self) -> usize {
+        self.quotas.len() * size_of::<QuotaEntry>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_access::quotas::testing::change;
+    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_wire::batch::{BatchBuilder, Codec};
+    use ringmain_wire::ids::{LeaderEpoch, TimestampMs};
+    use ringmain_wire::native::frame::{self, Api, PROTOCOL_VERSION};
+    use ringmain_wire::native::messages::{
+        CreateTopicRequest, FetchPart, FetchRequest, HelloRequest, ProducePart, ProduceRequest,
+    };
+
+    use super::*;
+    use crate::host::testing::{TestNode, request};
+
+    /// The error of the answer, if there is an answer.
+    fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
+        let sent = node.take_sent(connection);
+        ErrorCode::from_number(frame::split(&sent, u32::MAX).unwrap()?.0.header.error)
+    }
+
+    /// A node with a topic, and a client that has this quota and has created it.
+    fn limited(key: &str, rate: f64) -> (TestNode, ConnectionId) {
+        let mut node = TestNode::new(2, |host| host);
+        let connection = node.connect(1, Listener::Native);
+        let hello = HelloRequest {
+            version_min: PROTOCOL_VERSION,
+            version_max: PROTOCOL_VERSION,
+            client_name: "app/1.2".to_owned(),
+            client_version: "1.2".to_owned(),
+        };
+        let quota = change("client-id=app", key, Some(rate)).unwrap().request();
+        for bytes in [
+            request(Api::Hello, &hello, &[]),
+            request(Api::AlterQuota, &quota, &[]),
+            request(Api::CreateTopic, &CreateTopicRequest::new("orders", 12), &[]),
+        ] {
+            node.send(connection, &bytes);
+            assert_eq!(answer(&mut node, connection), Some(ErrorCode::None));
+        }
+        (node, connection)
+    }
+
+    #[test]
+    fn who_has_taken_too_many_bytes_waits_for_the_next_answer() {
+        for key in ["producer_byte_rate", "consumer_byte_rate"] {
+            let (mut node, connection) = limited(key, 1_000.0);
+            let topic = node.shard(0).catalog().by_name("orders").unwrap().id;
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.append(TimestampMs(5), None, Some(&[7; 5_000]), &[]);
+            let batch = builder.finish().unwrap();
+            let part =
+                ProducePart { topic, length: u32::try_from(batch.len()).unwrap(), ..ProducePart::default() };
+            let produce = ProduceRequest { acks: -1, parts: vec![part], ..ProduceRequest::default() };
+            let part = FetchPart {
+                topic,
+                bytes_max: 1 << 20,
+                leader_epoch: LeaderEpoch(-1),
+                ..FetchPart::default()
+            };
+            let fetch = FetchRequest { bytes_max: 1 << 20, parts: vec![part], ..FetchRequest::default() };
+            let mut asked = vec![request(Api::Produce, &produce, &batch)];
+            asked.extend((key == "consumer_byte_rate").then(|| request(Api::Fetch, &fetch, &[])));
+            for bytes in &asked {
+                node.send(connection, bytes);
+                assert_eq!(answer(&mut node, connection), Some(ErrorCode::None), "{key}");
+            }
+            node.send(connection, asked.last().unwrap());
+            let answers = [4, 1].map(|seconds| {
+                node.pass(Duration::from_secs(seconds));
+                answer(&mut node, connection)
+            });
+            assert_eq!(answers, [None, Some(ErrorCode::None)], "{key}");
+        }
+    }
+
+    #[test]
+    fn who_has_created_too_many_partitions_is_to_ask_again_later() {
+        let (mut node, connection) = limited("controller_mutation_rate", 1.0);
+        for expected in [ErrorCode::OverBudget, ErrorCode::None] {
+            node.send(connection, &request(Api::CreateTopic, &CreateTopicRequest::new("more", 1), &[]));
+            assert_eq!(answer(&mut node, connection), Some(expected));
+            node.pass(Duration::from_secs(1));
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! What each native API needs permission for, and whether it is audited. An API without a row does not compile.
+
+use ringmain_access::permissions::Operation;
+use ringmain_wire::native::frame::Api;
+
+use crate::host::audit::Impact;
+
+/// The permission that an API needs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Need {
+    /// None.
+    Nothing,
+    /// This operation on the cluster.
+    Cluster(Operation),
+    /// It depends on what the request names, and the handler checks it.
+    Named,
+}
+
+pub(super) const fn row(api: Api) -> (Need, Impact) {
+    use Impact::{Audited, ReadOnly, Traffic};
+    match api {
+        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword => (Need::Nothing, ReadOnly),
+        Api::Stats
+        | Api::Stages
+        | Api::Drivers
+        | Api::DescribeCluster
+        | Api::ListUsers
+        | Api::ListAcls
+        | Api::Layout => (Need::Cluster(Operation::Describe), ReadOnly),
+        Api::AlterUser | Api::AlterAcls | Api::Reassign | Api::Decommission | Api::Recover => {
+            (Need::Cluster(Operation::Alter), Audited)
+        }
+        Api::ListQuotas => (Need::Cluster(Operation::DescribeConfigs), ReadOnly),
+        Api::AlterQuota => (Need::Cluster(Operation::AlterConfigs), Audited),
+        Api::Metadata
+        | Api::Leaders
+        | Api::ListTopics
+        | Api::DescribeTopic
+        | Api::DescribeReplicas
+        | Api::Fetch
+        | Api::ListOffsets
+        | Api::CommittedOffsets
+        | Api::ListGroups
+        | Api::DescribeGroup
+        | Api::ListTransactions
+        | Api::HotPartitions
+        | Api::TopicSizes => (Need::Named, ReadOnly),
+        Api::InitProducer
+        | Api::Produce
+        | Api::ProduceToLeader
+        | Api::ProduceInTransaction
+        | Api::EndTransaction
+        | Api::JoinGroup
+        | Api::SyncGroup
+        | Api::GroupHeartbeat => (Need::Named, Traffic),
+        Api::CreateTopic
+        | Api::CreateTopicWithReplicas
+        | Api::AlterTopic
+        | Api::AddPartitions
+        | Api::DeleteTopic
+        | Api::LeaveGroup
+        | Api::CommitOffsets
+        | Api::DeleteOffsets
+        | Api::DeleteGroup
+        | Api::InitTransactions
+        | Api::CommitInTransaction
+        | Api::AbortTransaction => (Need::Named, Audited),
+    }
+}
+
+// An API that needs a permission to change the cluster does not compile unless it is audited.
+const _: () = {
+    let mut index = 0;
+    while index < Api::ALL.len() {
+        if let (Need::Cluster(operation), impact) = row(Api::ALL[index]) {
+            assert!(!operation.is_administrative() || matches!(impact, Impact::Audited));
+        }
+        index += 1;
+    }
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,401 @@
+//! Topics: what is known of them is answered from this shard's catalog; what changes them goes to the controller.
+
+use bytes::Bytes;
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::controller::{
+    AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Refusal,
+    replicas_by_default,
+};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
+use ringmain_wire::native::frame::{Api, Frame};
+use ringmain_wire::native::messages::{
+    AddPartitionsRequest, AlterTopicRequest, ConfigEntry, CreateTopicRequest, DeleteTopicRequest,
+    DeleteTopicResponse, DescribeTopicRequest, PartitionMetadata, TopicDescription, TopicMetadata,
+};
+
+use super::{Form, code_of};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::permissions::internal_topics::shows_setting;
+use crate::host::requester::Requester;
+
+/// What a description names as the leader of a partition that has none now.
+const NO_LEADER: NodeId = NodeId(u32::MAX);
+
+impl ShardHost {
+    /// Whether there are topics, perhaps, of which this node has yet to learn; then it has told the client to ask again.
+    pub(super) fn refuses_to_list(&mut self, from: &Requester, frame: &Frame<'_>) -> bool {
+        let refusal = self.refuse_to_list();
+        if let Some(Refusal { reason, message }) = &refusal {
+            self.refuse(from, frame.header.api, frame.header.correlation, code_of(*reason), message);
+        }
+        refusal.is_some()
+    }
+
+    pub(super) fn native_describe_topic(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(request) = self.decode::<DescribeTopicRequest>(from, frame) else { return Flow::Next };
+        if !self.may(from, frame, Operation::Describe, Resource::topic(&request.name)) {
+            return Flow::Next;
+        }
+        match self.topic_named(&request.name) {
+            Some(topic) => {
+                let description = self.description(from, topic);
+                self.reply(from, frame, &description)
+            }
+            None => {
+                let Refusal { reason, message } = self.refuse_unknown_topic(&request.name);
+                self.refuse(from, frame.header.api, frame.header.correlation, code_of(reason), &message);
+                Flow::Next
+            }
+        }
+    }
+
+    pub(super) fn native_create_topic(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(request) = self.decode::<CreateTopicRequest>(from, frame) else { return Flow::Next };
+        if !self.may_create(from, frame, &request.name) {
+            return Flow::Next;
+        }
+        // Clients from before there were clusters say 1 where nobody asked for more: in a cluster that means its default.
+        let is_default =
+            request.replication_factor == 1 && frame.header.api != Api::CreateTopicWithReplicas.number();
+        let command = Command::Create(CreateTopic {
+            name: request.name,
+            partitions: request.partitions,
+            replication_factor: if is_default { 0 } else { request.replication_factor },
+            configs: request.configs,
+            validate_only: request.validate_only,
+        });
+        self.change_partitions(now, from, frame, command, effects)
+    }
+
+    pub(super) fn native_alter_topic(
+        &mut self,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(request) = self.decode::<AlterTopicRequest>(from, frame) else { return Flow::Next };
+        let AlterTopicRequest { name, set, unset } = request;
+        if !self.may(from, frame, Operation::AlterConfigs, Resource::topic(&name)) {
+            return Flow::Next;
+        }
+        let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
+        self.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
+    }
+
+    pub(super) fn native_add_partitions(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(request) = self.decode::<AddPartitionsRequest>(from, frame) else { return Flow::Next };
+        if !self.may(from, frame, Operation::Alter, Resource::topic(&request.name)) {
+            return Flow::Next;
+        }
+        let command =
+            Command::AddPartitions(AddPartitions { name: request.name, partitions: request.partitions });
+        self.change_partitions(now, from, frame, command, effects)
+    }
+
+    pub(super) fn native_delete_topic(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let Some(request) = self.decode::<DeleteTopicRequest>(from, frame) else { return Flow::Next };
+        if !self.may(from, frame, Operation::Delete, Resource::topic(&request.name)) {
+            return Flow::Next;
+        }
+        let command = Command::Delete(DeleteTopic { name: request.name, id: None });
+        self.change_partitions(now, from, frame, command, effects)
+    }
+
+    /// Asks the controller, if the client's quota has room for that.
+    fn change_partitions(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+        command: Command,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let mut mutations = self.mutations(now, from, true);
+        if mutations.admit(&self.catalog, &command) {
+            return self.ask_for_mutations(
+                from,
+                Form::of(frame).into(),
+                [command].into(),
+                &mutations,
+                effects,
+            );
+        }
+        self.throttling.note_refused();
+        let problem = "the quota for creating and deleting partitions is used up; try again later, and see `ringmain quota list`";
+        self.refuse(from, frame.header.api, frame.header.correlation, code_of(Reason::OverBudget), problem);
+        Flow::Next
+    }
+
+    /// The answer to a request that asked for one decision, as they all do.
+    pub(crate) fn native_decision(&self, from: &Requester, form: Form, decisions: Vec<Decision>) -> Bytes {
+        match decisions.into_iter().next().expect("one was asked for") {
+            Ok(Decided::Topic(topic)) => match self.catalog.by_id(topic) {
+                Some(topic) => form.encode(&self.description(from, topic)),
+                None => {
+                    let message = "the topic was deleted meanwhile".to_owned();
+                    form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
+                }
+            },
+            Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
+            // Who asked knows all the rest of it.
+            Ok(Decided::Valid)
+                if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
+                    .map(Api::number)
+                    .contains(&form.api()) =>
+            {
+                form.encode(&())
+            }
+            Ok(Decided::Valid) => form.encode(&TopicDescription {
+                replication_factor: replicas_by_default(&self.catalog),
+                ..TopicDescription::default()
+            }),
+            Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
+            Err(refusal) => form.refuse(&refusal),
+        }
+    }
+
+    pub(super) fn topic_metadata(&self, topic: &Topic) -> TopicMetadata {
+        TopicMetadata {
+            error: 0,
+            name: topic.name.clone(),
+            id: topic.id,
+            partitions: self.partition_metadata(topic),
+        }
+    }
+
+    /// A topic, with those of its settings that the client may see.
+    fn description(&self, from: &Requester, topic: &Topic) -> TopicDescription {
+        let shown =
+            topic.configs.iter().filter(|(key, _)| shows_setting(self.judge(), from, &topic.name, key));
+        let config =
+            |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
+        TopicDescription {
+            name: topic.name.clone(),
+            id: topic.id,
+            replication_factor: topic.replication_factor,
+            partitions: self
+                .partition_metadata(topic)
+                .into_iter()
+                .map(|part| self.with_leader(topic, part))
+                .collect(),
+            configs: shown.map(config).collect(),
+        }
+    }
+
+    /// People want to know who really leads a partition; clients only need a node that takes what they send.
+    fn with_leader(&self, topic: &Topic, part: PartitionMetadata) -> PartitionMetadata {
+        match self.leader_among(PartitionId::new(topic.id, part.index), &topic.copies(part.index)) {
+            (Some(leader), leader_epoch) => PartitionMetadata { leader, leader_epoch, ..part },
+            (None, _) => PartitionMetadata { leader: NO_LEADER, leader_epoch: LeaderEpoch(-1), ..part },
+        }
+    }
+
+    fn partition_metadata(&self, topic: &Topic) -> Vec<PartitionMetadata> {
+        let partition = |id: PartitionId| {
+            let copies = topic.copies(id.index);
+            PartitionMetadata {
+                index: id.index,
+                leader: self.identity.node,
+                shard: self.owner(id),
+                // Of this node's shard, which sends on what another node leads.
+                leader_epoch: match copies.as_slice() {
+                    [] => self.leader_epoch,
+                    [only] if *only == self.identity.node && !topic.places.is_replicated(id.index) => {
+                        self.leader_epoch
+                    }
+                    _ => LeaderEpoch(-1),
+                },
+                // Of several copies the leader's is sound, and the others are filled from it.
+                damaged: copies.len() <= 1 && self.damaged.contains(&id),
+            }
+        };
+        topic.partition_ids().map(partition).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::{ConnectionId, Listener};
+    use ringmain_shard::replica::LeaderChange;
+    use ringmain_wal::state::ReplicaId;
+    use ringmain_wire::ids::TopicId;
+    use ringmain_wire::native::errors::ErrorCode;
+    use ringmain_wire::native::frame::{self, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+    use ringmain_wire::native::messages::{HelloRequest, ListTopicsRequest, MetadataRequest};
+
+    use super::*;
+    use crate::cluster::Cluster;
+    use crate::cluster::testing::grant_lease;
+    use crate::host::testing::TestNode;
+    use crate::peer::Introduction;
+
+    /// A client that has greeted the node.
+    fn greet(node: &mut TestNode) -> ConnectionId {
+        let connection = node.connect(0, Listener::Native);
+        let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+        let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };
+        node.send(connection, &frame::encode(Api::Hello.number(), false, 0, 1, &hello, 0));
+        node.take_sent(connection);
+        connection
+    }
+
+    /// Asks, and gives the error of the answer.
+    fn ask<T: Body>(node: &mut TestNode, connection: ConnectionId, api: Api, body: &T) -> Option<ErrorCode> {
+        node.send(connection, &frame::encode(api.number(), false, 0, 2, body, 0));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        ErrorCode::from_number(answer.header.error)
+    }
+
+    /// A node that has joined its cluster, hears that controller, and has caught up with it, as far as that is so.
+    fn node_with(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> TestNode {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let mut node = TestNode::new(1, |host| {
+            let mut cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+            let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
+            cluster.leaders.note(&LeaderChange { partition, epoch, leader: controller });
+            if is_current {
+                cluster.leaders.note_current();
+            }
+            ShardHost { cluster: Some(cluster), ..host }
+        });
+        if has_joined {
+            let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+            node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        }
+        node
+    }
+
+    /// What such a node answers whoever asks for a topic that it does not know.
+    fn answers(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> [Option<ErrorCode>; 2] {
+        let mut node = node_with(has_joined, controller, is_current);
+        let connection = greet(&mut node);
+        let body = DescribeTopicRequest { name: "orders".to_owned() };
+        [Api::DescribeTopic, Api::DescribeReplicas].map(|api| ask(&mut node, connection, api, &body))
+    }
+
+    #[test]
+    fn a_topic_is_said_to_be_missing_only_by_a_node_that_knows_all_of_its_cluster() {
+        let ask_again = [Some(ErrorCode::NotLeader); 2];
+        assert_eq!(answers(false, None, false), ask_again);
+        assert_eq!(
+            answers(true, None, false),
+            ask_again,
+            "it may have been created while this node was away"
+        );
+        assert_eq!(answers(true, Some(NodeId(2)), false), ask_again, "what was created is still to come");
+        assert_eq!(answers(true, Some(NodeId(2)), true), [Some(ErrorCode::UnknownTopicOrPartition); 2]);
+    }
+
+    #[test]
+    fn a_node_that_stood_still_does_not_deny_topics_that_were_created_meanwhile() {
+        let mut node = node_with(true, Some(NodeId(2)), true);
+        let connection = greet(&mut node);
+        let told = [0, 1_000, 400, 400].map(|millis| {
+            node.now.mono = node.now.mono + Duration::from_millis(millis);
+            let body = DescribeTopicRequest { name: "orders".to_owned() };
+            ask(&mut node, connection, Api::DescribeTopic, &body)
+        });
+        let (unknown, ask_again) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeader);
+        assert_eq!(told, [unknown, ask_again, ask_again, unknown].map(Some));
+    }
+
+    #[test]
+    fn topics_are_listed_only_by_a_node_that_knows_all_of_them() {
+        let this = Introduction { node: NodeId(1), ..Introduction::default() };
+        let mut node = TestNode::new(1, |host| {
+            let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+            ShardHost { cluster: Some(cluster), ..host }
+        });
+        let connection = greet(&mut node);
+        // Whoever asks for all topics, and then for those that the node knows.
+        let told = |node: &mut TestNode| {
+            let all = MetadataRequest { topics: None };
+            [
+                ask(node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
+                ask(node, connection, Api::Metadata, &all),
+                ask(node, connection, Api::Leaders, &all),
+            ]
+        };
+        let hear = |node: &mut TestNode, leader| {
+            let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
+            node.shard_mut(0).note_leaders(&[LeaderChange { partition, epoch, leader }]);
+        };
+        let ask_again = [ErrorCode::NotLeader, ErrorCode::NotLeader, ErrorCode::None].map(Some);
+        let listed = [Some(ErrorCode::None); 3];
+        assert_eq!(told(&mut node), ask_again, "its peers may have topics");
+        node.apply(&Change::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: Vec::new(),
+        });
+        grant_lease(node.shard_mut(0));
+        assert_eq!(
+            told(&mut node),
+            listed,
+            "it has them from running alone, and its peers are still to come"
+        );
+        hear(&mut node, Some(NodeId(2)));
+        assert_eq!(told(&mut node), ask_again, "others are in a cluster already");
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+        node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        assert_eq!(told(&mut node), ask_again, "what was created is still to come");
+        node.shard_mut(0).note_current();
+        assert_eq!(told(&mut node), listed);
+        hear(&mut node, None);
+        assert_eq!(told(&mut node), listed, "nobody is heard who has decided anything since");
+        hear(&mut node, Some(NodeId(2)));
+        assert_eq!(told(&mut node), ask_again, "somebody is who may have");
+    }
+
+    #[test]
+    fn who_only_validates_a_topic_is_told_how_many_replicas_it_would_get_by_default() {
+        let members = [1, 2, 3, 4].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
+        let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
+        let mut node = TestNode::new(1, |mut host| {
+            host.catalog.apply(&members);
+            host
+        });
+        let connection = greet(&mut node);
+        let wish = CreateTopicRequest {
+            replication_factor: 0,
+            validate_only: true,
+            ..CreateTopicRequest::new("orders", 1)
+        };
+        let api = Api::CreateTopicWithReplicas.number();
+        node.send(connection, &frame::encode(api, false, 0, 2, &wish, 0));
+        let sent = node.take_sent(connection);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        let told: TopicDescription = frame::decode(answer.body).unwrap();
+        assert_eq!((told.replication_factor, node.shard(0).catalog().topics().count()), (3, 0));
+    }
+}

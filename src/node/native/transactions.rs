@@ -1,0 +1,186 @@
+//! Transactions: native bodies to questions for coordinators and leaders, on whichever node, and answers to bodies.
+
+use bytes::Bytes;
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_coordinators::groups::Request;
+use ringmain_metadata::controller::Refusal;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::{Api, BODY_BYTES_MAX, Frame};
+use ringmain_wire::native::groups::GroupResults;
+use ringmain_wire::native::transactions::{
+    AbortTarget, AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest,
+    InitTransactionsRequest, ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
+    TransactionDescription, TransactionErrorCode as Code, TransactionResponse,
+};
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+
+use super::{Form, groups};
+use crate::host::ShardHost;
+use crate::host::dispatch::Flow;
+use crate::host::requester::Requester;
+use crate::transactions::{Errand, OffsetsToCommit, Reach};
+
+impl ShardHost {
+    pub(super) fn native_init_transactions(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(InitTransactionsRequest { id, timeout_ms }) = self.decode(from, frame) else {
+            return Flow::Next;
+        };
+        self.native_wish(from, frame, &id, Wish::Init { timeout_ms, held: None })
+    }
+
+    pub(super) fn native_end_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(EndTransactionRequest { id, holder, commits }) = self.decode(from, frame) else {
+            return Flow::Next;
+        };
+        self.native_wish(from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
+    }
+
+    pub(super) fn native_abort_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(AbortTransactionRequest { id }) = self.decode(from, frame) else { return Flow::Next };
+        let wish = match AbortTarget::decode(frame.payload) {
+            Some(target) => Wish::AbortOnly(target),
+            None if frame.payload.is_empty() => Wish::Abort,
+            None => {
+                let problem = "the payload of an abort is a producer id, an epoch and a start time";
+                self.refuse(
+                    from,
+                    frame.header.api,
+                    frame.header.correlation,
+                    ErrorCode::MalformedRequest,
+                    problem,
+                );
+                return Flow::Next;
+            }
+        };
+        self.native_wish(from, frame, &id, wish)
+    }
+
+    pub(super) fn native_list_transactions(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(ListTransactionsRequest { id, only_open }) = self.decode(from, frame) else {
+            return Flow::Next;
+        };
+        match id {
+            Some(id) => self.native_wish(from, frame, &id, Wish::Describe),
+            None => self.ask_transactions(
+                from,
+                Form::of(frame).into(),
+                self.address_all(Reach::Cluster, only_open),
+                None,
+            ),
+        }
+    }
+
+    fn native_wish(&mut self, from: &Requester, frame: &Frame<'_>, id: &str, wish: Wish) -> Flow {
+        let operation = if wish == Wish::Describe { Operation::Describe } else { Operation::Write };
+        if !self.may(from, frame, operation, Resource::transactional_id(id)) {
+            return Flow::Next;
+        }
+        let question = self.address(Reach::Cluster, id, wish);
+        self.ask_transactions(from, Form::of(frame).into(), vec![question], None)
+    }
+
+    pub(super) fn native_produce_in_transaction(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+    ) -> Flow {
+        let Some(ProduceInTransactionRequest { id, partition }) = self.decode(from, frame) else {
+            return Flow::Next;
+        };
+        if !self.may(from, frame, Operation::Write, Resource::transactional_id(&id)) {
+            return Flow::Next;
+        }
+        let question =
+            match self.refuse_records(from, &Api::ProduceInTransaction, Operation::Write, partition) {
+                None => Errand::append(partition, id, frame.payload),
+                Some(error) if error.reason == Reason::NotPermitted => {
+                    self.refuse_permission(from, frame, &error.message.unwrap_or_default());
+                    return Flow::Next;
+                }
+                Some(error) => {
+                    Err(if error.reason.may_pass() { Code::NotLeader } else { Code::UnknownPartition }.into())
+                }
+            };
+        if question.is_ok() {
+            self.push_back(now, from.connection, partition, frame.payload.len());
+        }
+        self.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
+        self.ask_transactions(from, Form::of(frame).into(), vec![question], None)
+    }
+
+    pub(super) fn native_commit_in_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(CommitInTransactionRequest { id, holder, commit }) = self.decode(from, frame) else {
+            return Flow::Next;
+        };
+        let original = self.cluster.is_some().then(|| commit.clone());
+        let commit = groups::commit(commit);
+        if !self.may(from, frame, Operation::Write, Resource::transactional_id(&id))
+            || !self.may_ask_group(from, frame, &Request::Commit(commit.clone()))
+        {
+            return Flow::Next;
+        }
+        let question = self.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
+        self.ask_transactions(
+            from,
+            Form::of(frame).into(),
+            vec![question],
+            Some(OffsetsToCommit { holder, commit, original }),
+        )
+    }
+}
+
+impl Form {
+    /// Coordinators or a leader have answered.
+    pub(crate) fn transactions(self, mut answers: Vec<Answer>) -> Bytes {
+        if self.api == Api::ListTransactions.number() {
+            return self.listed_transactions(answers);
+        }
+        let nothing = TransactionResponse::default();
+        let response = match answers.pop() {
+            Some(Answer::Holder(holder)) => TransactionResponse { holder, ..nothing },
+            Some(Answer::Appended(base_offset)) => TransactionResponse { base_offset, ..nothing },
+            Some(Answer::Refused(code, message)) => {
+                TransactionResponse { error: code.number(), message, ..nothing }
+            }
+            // Another node's, that fits no question.
+            _ => TransactionResponse { error: Code::Unavailable.number(), ..nothing },
+        };
+        if self.api == Api::CommitInTransaction.number() {
+            return self.encode(&GroupResults { error: response.error, results: Vec::new() });
+        }
+        self.encode(&response)
+    }
+
+    fn listed_transactions(self, answers: Vec<Answer>) -> Bytes {
+        let mut transactions = Vec::new();
+        for answer in answers {
+            let code = match answer {
+                Answer::Described(some) => {
+                    transactions.extend(some);
+                    continue;
+                }
+                Answer::Refused(code, _) => code,
+                _ => Code::Unavailable,
+            };
+            return self.encode(&ListTransactionsResponse { error: code.number(), transactions: Vec::new() });
+        }
+        if transactions.iter().map(bytes_max).sum::<usize>() > BODY_BYTES_MAX as usize {
+            let message = format!(
+                "{} transactional ids are too many for one list; list those that are open",
+                transactions.len()
+            );
+            return self.refuse(&Refusal { reason: Reason::MessageTooLarge, message });
+        }
+        transactions.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+        self.encode(&ListTransactionsResponse { error: 0, transactions })
+    }
+}
+
+/// What it takes of a body at most, in bytes.
+fn bytes_max(told: &TransactionDescription) -> usize {
+    let topics = told.topics.iter().map(|topic| 48 + topic.name.len() + 4 * topic.partitions.len());
+    112 + told.id.len() + topics.sum::<usize>()
+}

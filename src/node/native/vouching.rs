@@ -1,0 +1,288 @@
+//! The HTTP gateway of this node speaks for others: it says for whom, and has their passwords checked.
+
+use core::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ringmain_access::login::{Demand, Way};
+use ringmain_access::scram::Refusal;
+use ringmain_access::session::Session;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Mono;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::{self, Frame};
+use ringmain_wire::native::vouching::{
+    CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
+};
+
+use super::Form;
+use super::login::told;
+use crate::host::ShardHost;
+use crate::host::connection::Connection;
+use crate::host::dispatch::Flow;
+use crate::host::mail::Mail;
+use crate::host::requester::Requester;
+
+/// What anybody else is told.
+const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node speaks for others";
+
+impl ShardHost {
+    pub(super) fn native_vouch(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
+        let Some(VouchRequest { secret, caller }) = self.decode(from, frame) else { return Flow::Next };
+        let stamp =
+            self.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
+        let vouched = if let Some(stamp) = stamp {
+            match caller {
+                None => Ok((None, None, None)),
+                Some(VouchedCaller { address, user, has_certificate }) => {
+                    let user: Option<Arc<str>> = user.map(Arc::from);
+                    // A certificate needs no record here to say who its holder is.
+                    let logged_in = user.clone().filter(|_| !has_certificate);
+                    let session = logged_in.map(|user| Session::new(user, Way::Plain, now, None));
+                    let is_known = user.is_some() && has_certificate;
+                    let known =
+                        if is_known { Ok(()) } else { self.check_vouched_user(user.as_deref(), stamp) };
+                    known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
+                }
+            }
+        } else {
+            Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
+        };
+        match vouched {
+            Ok((address, user, session)) => {
+                let connection = self.connections.entry(from.connection);
+                connection.and_modify(|connection| connection.vouch(address, user, session));
+                self.login_desk.seating.handle_vouched(from.connection);
+                self.reply(from, frame, &())
+            }
+            Err((code, problem)) => {
+                self.refuse(from, frame.header.api, frame.header.correlation, code, problem);
+                self.connections.entry(from.connection).and_modify(Connection::close);
+                Flow::Next
+            }
+        }
+    }
+
+    /// Whether a caller is served who was this user when the gateway looked last. `stamp` stands for the password that it has shown.
+    fn check_vouched_user(&self, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
+        let is_served = match user {
+            Some(name) => self.login_stamp(name).is_some_and(|current| current.0 == stamp),
+            None => self.login_desk.logins.demand != Demand::Required,
+        };
+        match is_served {
+            true => Ok(()),
+            false if self.may_lack_topics() => Err(Refusal::NotNow),
+            false => Err(Refusal::WrongProof),
+        }
+    }
+
+    pub(super) fn native_check_password(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        frame: &Frame<'_>,
+        effects: &mut Effects<Mail>,
+    ) -> Flow {
+        let header = frame.header;
+        if !from.is_node_itself {
+            self.refuse(from, header.api, header.correlation, ErrorCode::Unsupported, NOT_FOR_CLIENTS);
+            return Flow::Next;
+        }
+        let Some(CheckPasswordRequest { address, user, password, stamp }) = self.decode(from, frame) else {
+            return Flow::Next;
+        };
+        if stamp.is_some() && stamp == self.login_stamp(&user) {
+            return self.reply(from, frame, &CheckPasswordResponse { stamp: stamp.unwrap_or_default() });
+        }
+        let caller = from.clone().asking_for(address_of(address));
+        let checked = match str::from_utf8(&password.0) {
+            // He has logged in long ago, and the user has changed since.
+            Ok("") if stamp.is_some() && self.may_lack_topics() => Err(Refusal::NotNow),
+            Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
+            Ok(password) => {
+                let form = Form::of(frame).into();
+                self.check_callers_password(now, caller, form, (&user, password), effects)
+            }
+            Err(_) => Err(Refusal::Malformed),
+        };
+        if let Err(refusal) = checked {
+            let (code, problem) = told(refusal);
+            self.refuse(from, header.api, header.correlation, code, problem);
+        }
+        Flow::Next
+    }
+
+    /// Stands for all ways in which a user can log in now; none where there is no such user.
+    pub(crate) fn login_stamp(&self, name: &str) -> Option<Hidden> {
+        let user = self.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
+        let keys = user.logins.values().map(|kept| kept.keys().0);
+        let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
+        Some(Hidden(self.login_desk.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
+    }
+}
+
+impl Form {
+    /// A password was checked for the gateway.
+    pub(crate) fn password_checked(self, known: Result<Hidden, Refusal>) -> Bytes {
+        match known {
+            Ok(stamp) => self.encode(&CheckPasswordResponse { stamp }),
+            Err(refusal) => {
+                let (code, problem) = told(refusal);
+                frame::encode_error(self.api, self.correlation, code, problem)
+            }
+        }
+    }
+}
+
+fn address_of(bytes: [u8; 16]) -> IpAddr {
+    IpAddr::from(Ipv6Addr::from(bytes)).to_canonical()
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_access::login::Logins;
+    use ringmain_access::scram::Credentials;
+    use ringmain_access::users::{Secret, User};
+    use ringmain_access::vouching::{KEYS_TOPIC, Voucher};
+    use ringmain_client::scram::Mechanism;
+    use ringmain_metadata::catalog::Change;
+    use ringmain_shard::event::ConnectionId;
+    use ringmain_wire::native::frame::{Api, Body, FRAME_BYTES_MAX_DEFAULT};
+    use ringmain_wire::native::messages::{CreateTopicRequest, ListTopicsRequest};
+    use ringmain_wire::native::users::AlterUserRequest;
+
+    use super::*;
+    use crate::host::testing::{TestNode, request};
+
+    const SECRET: [u8; 32] = [9; 32];
+    const THERE: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 1, 2, 3];
+
+    /// A node that demands a login, with a gateway and one user.
+    fn node() -> TestNode {
+        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(Voucher::new(SECRET));
+        let mut node = TestNode::new(1, |host| host.with_logins(logins()));
+        let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 4_096).unwrap();
+        set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
+        node
+    }
+
+    fn set(node: &mut TestNode, user: User) {
+        node.apply(&Change::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
+    }
+
+    fn ask<T: Body>(node: &mut TestNode, from: ConnectionId, api: Api, body: &T) -> Result<(), ErrorCode> {
+        node.send(from, &request(api, body, &[]));
+        let sent = node.take_sent(from);
+        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+        match answer.header.error {
+            0 => Ok(()),
+            error => Err(ErrorCode::from_number(error).unwrap()),
+        }
+    }
+
+    /// Connects for somebody.
+    fn vouch(
+        node: &mut TestNode,
+        secret: [u8; 32],
+        caller: Option<Option<&str>>,
+    ) -> Result<ConnectionId, ErrorCode> {
+        let connection = node.greet(0);
+        node.take_sent(connection);
+        let stamp = caller.flatten().and_then(|user| node.shard(0).login_stamp(user)).unwrap_or_default();
+        let has_certificate = caller.flatten().is_some_and(|user| user.starts_with("CN="));
+        let caller = caller.map(|user| VouchedCaller {
+            address: THERE,
+            user: user.map(str::to_owned),
+            has_certificate,
+        });
+        let body = VouchRequest { secret: Hidden(Voucher::new(secret).proof(Some(&stamp.0))), caller };
+        ask(node, connection, Api::Vouch, &body).map(|()| connection)
+    }
+
+    #[test]
+    fn who_is_vouched_for_is_served_as_that_user_and_from_there() {
+        let mut node = node();
+        let connection = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
+        let client = node.shard(0).connections[&connection].client().clone();
+        assert_eq!(client.user.as_deref(), Some("ann"));
+        assert_eq!(client.address(), Some("10.1.2.3".parse().unwrap()));
+        assert!(!client.is_node_itself);
+        assert_eq!(
+            ask(&mut node, connection, Api::ListTopics, &ListTopicsRequest { internal: false }),
+            Ok(())
+        );
+    }
+
+    #[test]
+    fn nobody_else_speaks_for_others_and_nobody_without_a_login_is_spoken_for() {
+        let mut node = node();
+        assert_eq!(vouch(&mut node, [8; 32], None), Err(ErrorCode::Unsupported));
+        assert_eq!(vouch(&mut node, SECRET, Some(None)), Err(ErrorCode::InvalidRequest));
+        assert_eq!(vouch(&mut node, SECRET, Some(Some("bob"))), Err(ErrorCode::InvalidRequest));
+        let mut without_gateway = TestNode::new(1, |host| host);
+        assert_eq!(vouch(&mut without_gateway, [0; 32], None), Err(ErrorCode::Unsupported));
+    }
+
+    #[test]
+    fn the_node_itself_sees_everything_and_changes_nothing_but_its_own_journal() {
+        let mut node = node();
+        let of_node = vouch(&mut node, SECRET, None).unwrap();
+        assert_eq!(ask(&mut node, of_node, Api::DescribeCluster, &()), Ok(()));
+        let create =
+            |name: &str| CreateTopicRequest { validate_only: true, ..CreateTopicRequest::new(name, 1) };
+        assert_eq!(ask(&mut node, of_node, Api::CreateTopic, &create(KEYS_TOPIC)), Ok(()));
+        assert_eq!(ask(&mut node, of_node, Api::CreateTopic, &create("orders")), Err(ErrorCode::Unsupported));
+        let user = AlterUserRequest { name: "eve".to_owned(), is_super: Some(true), ..Default::default() };
+        assert_eq!(ask(&mut node, of_node, Api::AlterUser, &user), Err(ErrorCode::Unsupported));
+    }
+
+    #[test]
+    fn a_deleted_user_is_cut_off_and_vouched_for_no_more() {
+        let mut node = node();
+        let (of_ann, of_node) =
+            (vouch(&mut node, SECRET, Some(Some("ann"))).unwrap(), vouch(&mut node, SECRET, None).unwrap());
+        set(&mut node, User::default());
+        assert!(node.is_closed(of_ann) && !node.is_closed(of_node));
+        assert_eq!(vouch(&mut node, SECRET, Some(Some("ann"))), Err(ErrorCode::InvalidRequest));
+    }
+
+    #[test]
+    fn who_has_a_certificate_needs_no_record() {
+        let mut node = node();
+        let connection = vouch(&mut node, SECRET, Some(Some("CN=eve"))).unwrap();
+        assert_eq!(node.shard(0).connections[&connection].client().user.as_deref(), Some("CN=eve"));
+        let change =
+            Change::SetUser { name: "CN=eve".to_owned(), user: User::default(), secret: Secret(vec![7; 32]) };
+        node.apply(&change);
+        assert!(!node.is_closed(connection));
+    }
+
+    #[test]
+    fn passwords_are_checked_for_the_node_itself_and_failures_counted() {
+        let mut node = node();
+        let check = |password: &str| CheckPasswordRequest {
+            address: THERE,
+            user: "ann".to_owned(),
+            password: Hidden(password.as_bytes().to_vec()),
+            stamp: None,
+        };
+        let of_node = vouch(&mut node, SECRET, None).unwrap();
+        assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check("pencil")), Ok(()));
+        let wrong = Err(ErrorCode::InvalidRequest);
+        for password in ["pen", "", "pen\0cil"] {
+            assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check(password)), wrong, "{password:?}");
+        }
+        assert_eq!(node.shard(0).login_desk.failed(), 3);
+        assert!(!node.is_closed(of_node), "others ask there, too");
+        let stamp = node.shard(0).login_stamp("ann");
+        let known = CheckPasswordRequest { stamp, ..check("") };
+        assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
+        let of_ann = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
+        let refused = Err(ErrorCode::Unsupported);
+        assert_eq!(ask(&mut node, of_ann, Api::CheckPassword, &check("pencil")), refused);
+        let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"other".to_vec(), 4_096).unwrap();
+        set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
+        assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), wrong, "somebody has set one anew");
+        assert_eq!(node.shard(0).login_desk.failed(), 3, "that is no guess");
+    }
+}

@@ -1,0 +1,155 @@
+//! The addresses at which a node may be, and which of them is dialled. Names are resolved at each dial.
+
+use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::PeerAddress;
+
+/// Where an address comes from, in the order in which they are tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    /// `--peers`, or the response to this node's request to join.
+    Given,
+    Metadata,
+    /// The node has connected from there, or a seed has reported it there.
+    Seen,
+}
+
+/// The known addresses of one node.
+#[derive(Debug)]
+pub(super) struct Addresses {
+    /// One at least.
+    known: BTreeMap<Source, PeerAddress>,
+    tried: Source,
+    /// The node there has refused this process as a copy, so they are not dialled again.
+    barred: BTreeSet<Source>,
+}
+
+impl Addresses {
+    pub(super) fn new(source: Source, address: PeerAddress) -> Self {
+        Self { known: BTreeMap::from([(source, address)]), tried: source, barred: BTreeSet::new() }
+    }
+
+    pub(super) fn get(&self, source: Source) -> Option<&PeerAddress> {
+        self.known.get(&source)
+    }
+
+    pub(super) fn contains(&self, address: &PeerAddress) -> bool {
+        self.known.values().any(|known| known == address)
+    }
+
+    pub(super) fn insert(&mut self, source: Source, address: PeerAddress) {
+        self.known.insert(source, address);
+    }
+
+    /// The address in use.
+    pub(super) fn tried(&self) -> &PeerAddress {
+        &self.known[&self.tried]
+    }
+
+    /// The address to dial; none if all are barred.
+    pub(super) fn to_dial(&self) -> Option<(Source, &PeerAddress)> {
+        (!self.barred.contains(&self.tried)).then(|| (self.tried, self.tried()))
+    }
+
+    /// The address for people and clients. A name, which certificates may contain, is preferred to an IP address that was only seen.
+    pub(super) fn told(&self) -> &PeerAddress {
+        let mut configured = self.known.range(..Source::Seen).rev().map(|(_, address)| address);
+        let named = configured.find(|address| ip_of(&address.host).is_none());
+        named.filter(|_| self.tried == Source::Seen).unwrap_or_else(|| self.tried())
+    }
+
+    /// The distinct addresses that may be dialled, beginning with the one in use.
+    pub(super) fn candidates(&self) -> Vec<(Source, PeerAddress)> {
+        let mut candidates: Vec<(Source, PeerAddress)> = Vec::new();
+        for (&source, address) in self.known.range(self.tried..).chain(self.known.range(..self.tried)) {
+            if !self.barred.contains(&source) && candidates.iter().all(|(_, other)| other != address) {
+                candidates.push((source, address.clone()));
+            }
+        }
+        candidates
+    }
+
+    /// Moves on to the next address, because the node was not found at the one in use.
+    pub(super) fn try_next(&mut self) {
+        let next = self.candidates().into_iter().find(|(source, _)| *source != self.tried);
+        self.tried = next.map_or(self.tried, |(source, _)| source);
+    }
+
+    /// Uses the address of `source` from now on. Returns whether there is one that may be dialled.
+    pub(super) fn select(&mut self, source: Source) -> bool {
+        let is_usable = self.known.contains_key(&source) && !self.barred.contains(&source);
+        if is_usable {
+            self.tried = source;
+        }
+        is_usable
+    }
+
+    /// Stops dialling the address of `source` for as long as this process runs.
+    pub(super) fn bar(&mut self, source: Source) {
+        let refusing = self.known.get(&source);
+        let same = self.known.iter().filter(|(_, address)| Some(*address) == refusing);
+        self.barred.extend(same.map(|(&source, _)| source));
+        if self.barred.contains(&self.tried) {
+            self.try_next();
+        }
+    }
+
+    pub(super) fn is_any_barred(&self) -> bool {
+        !self.barred.is_empty()
+    }
+
+    pub(super) fn are_all_barred(&self) -> bool {
+        self.barred.len() == self.known.len()
+    }
+}
+
+/// The IP address that `host` spells, with or without brackets; none for a name.
+pub fn ip_of(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::NodeId;
+
+    use super::*;
+
+    fn addresses([given, metadata, seen]: [&str; 3]) -> Addresses {
+        let at = |host: &str| PeerAddress { node: NodeId(2), host: host.to_owned(), port: 1 };
+        let mut addresses = Addresses::new(Source::Given, at(given));
+        addresses.insert(Source::Metadata, at(metadata));
+        addresses.insert(Source::Seen, at(seen));
+        addresses
+    }
+
+    #[test]
+    fn each_address_is_tried_in_turn_and_clients_get_the_name() {
+        let mut addresses = addresses(["old", "new", "127.0.0.9"]);
+        let mut next = || {
+            addresses.try_next();
+            [addresses.tried().host.clone(), addresses.told().host.clone()]
+        };
+        assert_eq!([next(), next(), next()], [["new", "new"], ["127.0.0.9", "new"], ["old", "old"]]);
+    }
+
+    #[test]
+    fn clients_are_not_sent_to_the_former_ip_address_of_a_node() {
+        let mut addresses = addresses(["10.0.0.2", "10.0.0.2", "10.0.1.2"]);
+        addresses.try_next();
+        assert_eq!(addresses.told().host, "10.0.1.2");
+    }
+
+    #[test]
+    fn a_barred_address_is_never_dialled_again() {
+        let mut addresses = addresses(["original", "original", "copy"]);
+        addresses.bar(Source::Given);
+        for _ in 0..3 {
+            assert_eq!(addresses.to_dial().map(|(source, _)| source), Some(Source::Seen));
+            addresses.try_next();
+        }
+        assert!(!addresses.select(Source::Metadata) && !addresses.are_all_barred());
+        addresses.bar(Source::Seen);
+        assert!(addresses.to_dial().is_none() && addresses.are_all_barred());
+    }
+}

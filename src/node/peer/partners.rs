@@ -1,0 +1,74 @@
+//! Which shards of two nodes are connected: not each with each, or sockets and heartbeats would grow with the square of the cores.
+//!
+//! Partitions go round the shards of every node, so two shards have some in common only if their numbers are equal modulo the greatest
+//! common divisor of the nodes' shard counts. The first shard of a node has the metadata and speaks for the node: it is connected with all.
+
+use ringmain_wire::ids::ShardId;
+use ringmain_wire::peer::{FEW_LINKS_VERSION, Peer};
+
+use super::Links;
+
+impl Links {
+    /// The shard of this node that sends to `peer` for this one: itself where they are connected.
+    pub fn carrier_to(&self, peer: Peer) -> ShardId {
+        if self.is_partner(peer) { self.this.shard } else { ShardId(peer.shard.get() % self.shards_here()) }
+    }
+
+    /// The shard of the peer's node by whose connection this shard knows whether that node is there.
+    pub fn nearest_to(&self, peer: Peer) -> Peer {
+        if self.is_partner(peer) { peer } else { Peer { shard: ShardId(0), ..peer } }
+    }
+
+    /// Whether this shard keeps a connection to `peer`, as far as its node is known.
+    pub(super) fn is_partner(&self, peer: Peer) -> bool {
+        let Some(shards) = self.shards(peer.node).filter(|_| self.version(peer.node) >= FEW_LINKS_VERSION)
+        else {
+            return true;
+        };
+        are_partners((self.this.shard.get(), self.shards_here()), (peer.shard.get(), shards))
+    }
+
+    fn shards_here(&self) -> u16 {
+        u16::try_from(self.this.ports.len()).unwrap_or(u16::MAX).max(1)
+    }
+}
+
+/// Of two shards, each with the number of shards of its node.
+fn are_partners((one, mut a): (u16, u16), (other, mut b): (u16, u16)) -> bool {
+    while b > 0 {
+        (a, b) = (b, a % b);
+    }
+    one == 0 || other == 0 || one % a == other % a
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::placement::owner;
+    use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn the_owners_of_a_partition_are_partners_and_every_shard_of_a_node_has_one_that_carries_for_it() {
+        for (here, there) in (1..=12).flat_map(|here| (1..=12).map(move |there| (here, there))) {
+            for (topic, index) in (0..4_u8).flat_map(|topic| (0..150).map(move |index| (topic, index))) {
+                let id = PartitionId::new(
+                    TopicId(core::array::from_fn(|at| topic * 59 + at as u8)),
+                    PartitionIndex(index),
+                );
+                let (one, other) = ((owner(id, here).get(), here), (owner(id, there).get(), there));
+                assert!(are_partners(one, other) && are_partners(other, one), "{one:?}, {other:?}");
+            }
+            assert!((0..there).all(|other| are_partners((other % here, here), (other, there))));
+        }
+    }
+
+    #[test]
+    fn connections_between_two_nodes_grow_as_their_shards_do() {
+        let pairs = |shards: u16| {
+            let all = (0..shards).flat_map(|one| (0..shards).map(move |other| (one, other)));
+            all.filter(|&(one, other)| are_partners((one, shards), (other, shards))).count()
+        };
+        assert_eq!([2, 8, 32, 128].map(pairs), [4, 22, 94, 382]);
+    }
+}

@@ -1,0 +1,41 @@
+//! Which requests about transactions go into the audit log: those that can end the transaction of another producer.
+
+use ringmain_access::audit::Description;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::{
+    TransactionAnswer as Answer, TransactionQuestion as Question, TransactionWish as Wish,
+};
+
+use super::Errand;
+use crate::host::audit::{Outcome, quoted};
+
+/// What a request to a coordinator or a partition leader changes, apart from a producer's own transactions.
+pub(super) fn describe(catalog: &Catalog, errand: &Errand) -> Option<Description> {
+    match &errand.question {
+        Question::About(id, Wish::Abort | Wish::AbortOnly(_)) => {
+            Some(Description::new(format!("transaction of {} aborted", quoted(id))))
+        }
+        // This is also how Kafka's tools fence a producer and terminate its transaction.
+        Question::About(id, Wish::Init { held: None, .. }) => {
+            Some(Description::new(format!("transactional id {} taken over", quoted(id))).frequent())
+        }
+        Question::Mark(marker) => Some(Description::new(format!(
+            "transaction of producer {} {} in {}",
+            marker.producer,
+            if marker.commits { "committed" } else { "aborted" },
+            catalog.name_of(errand.partition)
+        ))),
+        Question::About(_, Wish::Init { .. } | Wish::Enrol { .. } | Wish::End { .. } | Wish::Describe)
+        | Question::Append(_)
+        | Question::List { .. } => None,
+    }
+}
+
+pub(super) const fn outcome(answer: &Answer) -> Outcome {
+    match answer {
+        Answer::Refused(Code::Unavailable | Code::NotLeader | Code::Busy, _) => Outcome::Unknown,
+        Answer::Refused(..) => Outcome::Rejected,
+        _ => Outcome::Done,
+    }
+}

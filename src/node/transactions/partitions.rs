@@ -1,0 +1,141 @@
+//! What partitions are given for transactions: markers, and batches that come with a question. And what becomes of all that waits for the
+//! store.
+
+use core::time::Duration;
+
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_coordinators::transactions::coordinator::Delivery;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::{Appended, Found, Marked};
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::Marker;
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Question};
+
+use super::{InStore, Origin, Reach, SeatId, Sender, Task};
+use crate::data::{Acks, Order, PartError};
+use crate::host::ShardHost;
+use crate::host::mail::RequestNumber;
+use crate::host::requests::{Waiting, ticket};
+
+/// A node may hear of a topic later than of a transaction in it: one that it has not seen deleted, it takes for gone only after so long.
+const METADATA_COMES_WITHIN: Duration = Duration::from_secs(60);
+
+impl ShardHost {
+    /// Sends a coordinator's marker on its way, unless its partition is gone.
+    pub(super) fn deliver_marker(&mut self, now: Mono, seat: SeatId, delivery: Delivery) {
+        let Delivery { partition, marker, since, .. } = delivery;
+        let origin = Origin::Coordinator(seat, Box::new(delivery));
+        if self.catalog.topic_of(partition).is_some() {
+            return self.transactions.ask(origin, partition, Reach::Cluster, Question::Mark(marker));
+        }
+        let is_gone = self.cluster.is_none()
+            || self.catalog.was_deleted(partition.topic)
+            || now >= since + METADATA_COMES_WITHIN && !self.may_lack_topics();
+        self.transactions.answer(origin, if is_gone { Answer::Marked } else { Code::NotLeader.into() });
+    }
+
+    /// Ends a transaction in a partition that is led here.
+    pub(super) fn write_marker(&mut self, now: Now, origin: Origin, partition: PartitionId, marker: Marker) {
+        let number = self.requests.next_number();
+        match self.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
+            Ok(Marked::Waiting) => drop(
+                self.requests.insert(Waiting::ForTransaction(InStore::Marker(origin, partition, marker))),
+            ),
+            // Whoever sent it first may have given up before the groups heard of it.
+            Ok(Marked::Before) => self.handle_marked(origin, partition, marker),
+            Ok(Marked::Needless) => self.transactions.answer(origin, Answer::Marked),
+            Err(reason) => self.transactions.answer(origin, refusal(reason.into())),
+        }
+    }
+
+    /// A marker is committed. It is confirmed only when offsets that it commits are given out.
+    fn handle_marked(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
+        if self.keeps_groups(partition) {
+            self.transactions.tasks.push_back(Task::TellGroups(origin, partition.index, marker));
+        } else {
+            self.transactions.answer(origin, Answer::Marked);
+        }
+    }
+
+    fn keeps_groups(&self, partition: PartitionId) -> bool {
+        self.catalog.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.id == partition.topic)
+    }
+
+    /// Appends a batch of a native client's transaction to a partition that is led here.
+    pub(super) fn append_for(
+        &mut self,
+        now: Now,
+        origin: Origin,
+        partition: PartitionId,
+        id: &str,
+        batch: &[u8],
+    ) {
+        let number = self.requests.insert(Waiting::ForTransaction(InStore::Batch(origin)));
+        let sender = Sender { id: id.into(), enrols: true, can_abort: true };
+        let terms = (Acks::All, Order::ByClient);
+        self.trace_received(now.mono);
+        if let Some(result) =
+            self.produce_for_sender(now, partition, terms, Some(&sender), batch, ticket(number, 0)).result
+        {
+            self.handle_stored_for_transaction(number, result);
+        }
+    }
+
+    /// Something that was appended is committed; or it was refused, or nobody knows.
+    pub(crate) fn handle_stored_for_transaction(
+        &mut self,
+        number: RequestNumber,
+        result: Result<Appended, PartError>,
+    ) {
+        let Some(Waiting::ForTransaction(waiting)) = self.requests.remove(number) else { return };
+        match (waiting, result) {
+            (InStore::Append(seat, append), result) => {
+                let offset = result.ok().map(|appended| appended.base_offset);
+                self.transactions.tasks.push_back(Task::Appended(seat, append, offset));
+            }
+            (InStore::Marker(origin, partition, marker), Ok(_)) => {
+                self.handle_marked(origin, partition, marker);
+            }
+            (InStore::Batch(origin), Ok(appended)) => {
+                self.transactions.answer(origin, Answer::Appended(appended.base_offset));
+            }
+            (InStore::Marker(origin, partition, marker), Err(error)) => {
+                if self.keeps_groups(partition) {
+                    self.groups.note_missed(partition.index, &marker);
+                }
+                self.transactions.answer(origin, refusal(error));
+            }
+            (InStore::Batch(origin), Err(error)) => self.transactions.answer(origin, refusal(error)),
+            (InStore::Read(_), _) => unreachable!("nothing was appended for a read"),
+        }
+    }
+
+    /// A segment was read for a coordinator that is to begin.
+    pub(crate) fn handle_read_for_transaction(
+        &mut self,
+        number: RequestNumber,
+        found: Result<Found, Reason>,
+    ) {
+        if let Some(Waiting::ForTransaction(InStore::Read(seat))) = self.requests.remove(number) {
+            self.transactions.tasks.push_back(Task::Read(seat, found));
+        }
+    }
+}
+
+/// What is answered where a partition does not take something.
+fn refusal(PartError { reason, message, .. }: PartError) -> Answer {
+    let code = match reason {
+        Reason::ProducerFenced => Code::Fenced,
+        Reason::FencedLeaderEpoch => Code::OutdatedCoordinator,
+        Reason::UnknownTransaction => Code::UnknownProducer,
+        Reason::InvalidTransactionState | Reason::TransactionAbortable => Code::InvalidState,
+        Reason::UnknownTopicOrPartition => Code::UnknownPartition,
+        Reason::NotLeader | Reason::ShuttingDown => Code::NotLeader,
+        reason if reason.may_pass() => Code::Unavailable,
+        _ => Code::BatchRefused,
+    };
+    let has_own_words = !matches!(code, Code::Unavailable | Code::BatchRefused);
+    Answer::Refused(code, message.or_else(|| (!has_own_words).then(|| reason.to_string())))
+}

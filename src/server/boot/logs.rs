@@ -1,0 +1,237 @@
+//! Makes durable what replaying the logs of former starts gave, and writes down where each of them ends.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use ringmain_node::host::FormerLogs;
+use ringmain_shard::store::LOG_DIRECTORY;
+use ringmain_wal::block::{BLOCK_BYTES, aligned_zeroes};
+use ringmain_wal::checkpoint::{self, Checkpoint, LogExtent};
+use ringmain_wal::group::{Generation, LogId, Sequence};
+use ringmain_wal::names::log_file_name;
+use ringmain_wal::replay::Mended;
+use ringmain_wal::superblock::Superblock;
+
+use super::BootError;
+use super::directory::{Directory, DirectoryError, ReadDirectory, read_copy};
+use super::replay::{GroupPastMark, ReplayedLog};
+
+/// The file in the data directory.
+pub(super) const CHECKPOINT: &str = "checkpoint";
+/// Bytes of a slot of the checkpoint: room for some ten thousand logs.
+pub(super) const CHECKPOINT_SLOT_BYTES: usize = 256 * 1024;
+
+/// Both slots as they stand in the file; zeroes where it ends or does not exist.
+pub(super) fn read_checkpoint_slots(
+    directory: &mut dyn ReadDirectory,
+) -> Result<[Vec<u8>; 2], DirectoryError> {
+    let mut slots = [vec![0; CHECKPOINT_SLOT_BYTES], vec![0; CHECKPOINT_SLOT_BYTES]];
+    if directory.file_bytes(CHECKPOINT)?.is_some() {
+        for (place, slot) in slots.iter_mut().enumerate() {
+            read_copy(directory, CHECKPOINT, (place * CHECKPOINT_SLOT_BYTES) as u64, slot)?;
+        }
+    }
+    Ok(slots)
+}
+
+/// The checkpoint as the last start left it, made durable again.
+pub(super) fn load_checkpoint(directory: &mut dyn Directory) -> Result<Checkpoint, BootError> {
+    let slots = read_checkpoint_slots(directory)?;
+    match checkpoint::choose(&slots[0], &slots[1]) {
+        Ok(checkpoint) => {
+            // Files are removed on the strength of it: what a write that never completed left must not be taken back.
+            save_checkpoint(directory, &checkpoint)?;
+            let place = checkpoint.next_slot();
+            let other = checkpoint::decode(&slots[place], place);
+            if other.is_ok_and(|other| other.oldest_generation == checkpoint.oldest_generation) {
+                return Ok(checkpoint);
+            }
+            // The last start ended between the two copies: alone, the other one would miss those files.
+            let second = Checkpoint { write_number: checkpoint.write_number + 1, ..checkpoint };
+            save_checkpoint(directory, &second)?;
+            Ok(second)
+        }
+        Err(error) => Err(BootError::Checkpoint(error)),
+    }
+}
+
+/// Writes groups past the last durable mark again, of logs that this start is the first to read.
+pub(super) fn write_past_mark(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
+    for ReplayedLog { generation, log, past_mark, .. } in logs {
+        for groups in past_mark.chunk_by(|one, next| one.file == next.file) {
+            write_again(directory, &log_file_name(*generation, *log, groups[0].file), groups)?;
+        }
+    }
+    Ok(())
+}
+
+/// Puts right the headers that replay has read as they were written: once it is noted where the logs end, they would be rot.
+pub(super) fn mend_headers(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
+    for ReplayedLog { generation, log, report, .. } in logs {
+        for Mended { file, position, byte, .. } in &report.mended {
+            let path = log_file_name(*generation, *log, *file);
+            let in_block = position % BLOCK_BYTES as u64;
+            let mut block = vec![0; BLOCK_BYTES];
+            directory.read(&path, position - in_block, &mut block)?;
+            block[in_block as usize] = *byte;
+            directory.write(&path, position - in_block, &block)?;
+        }
+    }
+    Ok(())
+}
+
+/// Notes in the checkpoint where each log ends: what is served from now on must never again be taken for a torn tail.
+/// Then gives back the space that none of them needs. Says what is to be removed once nothing rests on them.
+pub(super) fn note_ends(
+    directory: &mut dyn Directory,
+    known: Checkpoint,
+    logs: &[ReplayedLog],
+    missing: &[(Generation, LogId)],
+    serving: Generation,
+) -> Result<FormerLogs, BootError> {
+    let is_noted = |&(generation, log): &(Generation, LogId)| {
+        known.logs.iter().any(|extent| (extent.generation, extent.log) == (generation, log))
+    };
+    // A start that comes before the damage has been logged must meet it again.
+    let newly_missing = missing.iter().copied().filter(|missing| !is_noted(missing));
+    let mut extents: Vec<LogExtent> =
+        newly_missing.map(|(generation, log)| LogExtent { generation, log, last: Sequence::ZERO }).collect();
+    for ReplayedLog { generation, log, report, .. } in logs {
+        let former = known.logs.iter().find(|extent| (extent.generation, extent.log) == (*generation, *log));
+        // With the rot behind the last group that is left, or the next start would take the log for whole. Of a log without any
+        // group the numbers are not known.
+        let rotten = report.rot.iter().map(|rot| rot.last).filter(|_| report.groups > 0);
+        let last = rotten.fold(report.last_sequence, Sequence::max);
+        // Where files are gone from its end it may go on behind that: all of it counts if they are back at the next start.
+        let last = if report.is_end_lost { Sequence::ZERO } else { last };
+        let last = last.max(former.map_or(Sequence::ZERO, |extent| extent.last));
+        extents.push(LogExtent { generation: *generation, log: *log, last });
+    }
+    // What was not replayed stays noted: logs that vanished, and rotten ones kept for whoever repairs them.
+    let is_other = |extent: &&LogExtent| {
+        !logs.iter().any(|log| (log.generation, log.log) == (extent.generation, extent.log))
+    };
+    extents.extend(known.logs.iter().filter(is_other));
+    extents.sort_by_key(|extent| (extent.generation, extent.log));
+    let mut noted = known;
+    if noted.logs != extents {
+        // What is noted has to be there from now on: a log that never got as far as its first group may not have its name
+        // for good yet.
+        directory.sync_directory(LOG_DIRECTORY)?;
+        noted = Checkpoint { write_number: noted.write_number + 1, logs: extents, ..noted };
+        save_checkpoint(directory, &noted)?;
+    }
+    for log in logs {
+        trim(directory, log)?;
+    }
+    former_logs(noted, logs, serving)
+}
+
+/// Where the logs end that are whole. One of the last start that is not there, and is not missed, never had a group.
+pub(super) fn ends_of(
+    before: &Superblock,
+    logs: &[ReplayedLog],
+    missing: &[(Generation, LogId)],
+) -> Vec<LogExtent> {
+    let is_whole = |log: &&ReplayedLog| log.report.rot.is_empty() && !log.report.is_end_lost;
+    let found = logs.iter().filter(is_whole).map(|found| {
+        let ReplayedLog { generation, log, report, .. } = found;
+        LogExtent { generation: *generation, log: *log, last: report.last_sequence }
+    });
+    let newest = (0..before.shards).map(|shard| (before.generation, LogId(shard)));
+    let unwritten = newest.filter(|name| {
+        !missing.contains(name) && !logs.iter().any(|found| (found.generation, found.log) == *name)
+    });
+    let unwritten = unwritten.map(|(generation, log)| LogExtent { generation, log, last: Sequence::ZERO });
+    found.chain(unwritten).collect()
+}
+
+/// What is removed once every shard has settled what it has of former starts. Rotten logs stay, noted.
+fn former_logs(
+    noted: Checkpoint,
+    logs: &[ReplayedLog],
+    serving: Generation,
+) -> Result<FormerLogs, BootError> {
+    let (sound, rotten): (Vec<&ReplayedLog>, Vec<_>) = logs.iter().partition(|log| log.report.rot.is_empty());
+    let is_kept = |extent: &LogExtent| {
+        extent.generation < noted.oldest_generation
+            || rotten.iter().any(|log| (log.generation, log.log) == (extent.generation, extent.log))
+    };
+    let kept = noted.logs.iter().copied().filter(is_kept).collect();
+    let first = Checkpoint { write_number: noted.write_number + 1, oldest_generation: serving, logs: kept };
+    // A copy that still named the logs would miss them where the other one is damaged, and with them whatever partition has no
+    // entry in the logs to come.
+    let second = Checkpoint { write_number: first.write_number + 1, ..first.clone() };
+    let mut checkpoint_slots = VecDeque::new();
+    for checkpoint in [first, second] {
+        let (position, bytes) = encode_checkpoint(&checkpoint)?;
+        let mut aligned = aligned_zeroes(bytes.len());
+        aligned.copy_from_slice(&bytes);
+        checkpoint_slots.push_back((position, aligned.freeze()));
+    }
+    let paths: VecDeque<String> = sound
+        .iter()
+        .flat_map(|log| {
+            let (last_file, _) = log.report.end;
+            let needed = log.files.clone().filter(move |number| *number <= last_file);
+            needed.map(|number| log_file_name(log.generation, log.log, number))
+        })
+        .collect();
+    Ok(FormerLogs { checkpoint_path: CHECKPOINT.to_owned(), checkpoint_slots, paths })
+}
+
+/// Makes the checkpoint of a new directory, both slots at their full size, so that writing it never needs room.
+pub(super) fn create_checkpoint(directory: &mut dyn Directory) -> Result<(), BootError> {
+    directory.write(CHECKPOINT, 0, &vec![0; 2 * CHECKPOINT_SLOT_BYTES])?;
+    save_checkpoint(directory, &Checkpoint::default())
+}
+
+/// Makes groups of a file durable by writing them again. A sync alone would not do: after one that failed, the kernel may
+/// take for written what is not, and the next one succeeds without writing it. The bytes are the same, so that a write cut
+/// short hurts nothing.
+fn write_again(directory: &mut dyn Directory, path: &str, groups: &[GroupPastMark]) -> Result<(), BootError> {
+    for GroupPastMark { range, .. } in groups {
+        let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap_or(usize::MAX)];
+        let read = directory.read(path, range.start, &mut bytes)?;
+        if read < bytes.len() {
+            return Err(BootError::Log(format!("{path} became shorter while it was replayed")));
+        }
+        directory.write_deferred(path, range.start, &bytes)?;
+    }
+    // One for all of them: a thousand may have waited for a sync.
+    directory.sync(path)?;
+    Ok(directory.sync_directory(LOG_DIRECTORY)?)
+}
+
+/// Gives back the space that a log of a former generation does not need: files it never came to, and what was prepared
+/// behind its last group.
+fn trim(directory: &mut dyn Directory, replayed: &ReplayedLog) -> Result<(), BootError> {
+    let ReplayedLog { generation, log, files, report, .. } = replayed;
+    if !report.rot.is_empty() {
+        // Whoever repairs it will want to see all there is.
+        return Ok(());
+    }
+    let (last_file, end) = report.end;
+    for number in files.clone().rev() {
+        let path = log_file_name(*generation, *log, number);
+        if number > last_file {
+            directory.remove(&path)?;
+        } else if number == last_file && directory.file_bytes(&path)?.is_some_and(|bytes| bytes > end) {
+            directory.truncate(&path, end)?;
+        }
+    }
+    Ok(())
+}
+
+fn save_checkpoint(directory: &mut dyn Directory, checkpoint: &Checkpoint) -> Result<(), BootError> {
+    let (position, bytes) = encode_checkpoint(checkpoint)?;
+    Ok(directory.write(CHECKPOINT, position, &bytes)?)
+}
+
+/// Where a checkpoint belongs, and its bytes.
+fn encode_checkpoint(checkpoint: &Checkpoint) -> Result<(u64, Bytes), BootError> {
+    let bytes = checkpoint
+        .encode_used(CHECKPOINT_SLOT_BYTES)
+        .map_err(|error| BootError::Log(format!("too many logs in the data directory: {error}")))?;
+    Ok(((checkpoint.slot() * CHECKPOINT_SLOT_BYTES) as u64, bytes.into()))
+}

@@ -1,0 +1,4 @@
+//! Runs a broker: recovers its data directory, binds its ports, and starts and stops its threads.
+
+pub mod boot;
+pub mod serve;

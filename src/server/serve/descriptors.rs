@@ -1,0 +1,117 @@
+//! How many files and connections the process may have open, and how the shards share that.
+
+use ringmain_shard::ring::CONNECTIONS_MAX;
+use ringmain_shard::store::SEGMENT_FILES_MAX;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tracing::{debug, info, warn};
+
+/// What a shard has open beside segments that are read and connections: its log, segments being written, index files,
+/// directories, rings, sockets that listen, and the executor beside its loop.
+const FILES_OF_SHARD: u64 = 64;
+/// What the process has open beside its shards.
+const FILES_OF_PROCESS: u64 = 64;
+/// What a shard keeps for its connections with another node: as many as that may have shards, there and back.
+const CONNECTIONS_PER_PEER: u64 = 2 * 64;
+/// Clients are served even where the limit leaves no room for them: what finds no descriptor waits.
+const CONNECTIONS_MIN: u64 = 16;
+/// So are readers of segments.
+const SEGMENT_FILES_MIN: u64 = 4;
+/// A shard that can take fewer is worth a word.
+const CONNECTIONS_EXPECTED: usize = 1_000;
+
+/// What each shard may have open beside its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FileShare {
+    pub(super) connections_max: usize,
+    /// Segments that it keeps open for those who read them.
+    pub(super) segment_files_max: usize,
+}
+
+/// Raises the limit of open files as far as the process may, and says what it is then; `u64::MAX` where there is none.
+pub fn raise_limit() -> u64 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    if current == maximum {
+        return limit(current);
+    }
+    match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        Ok(()) => {
+            info!("the limit of open files was {} and is raised to {}", limit(current), limit(maximum));
+            limit(maximum)
+        }
+        Err(error) => {
+            warn!(%error, "the limit of open files cannot be raised from {}", limit(current));
+            limit(current)
+        }
+    }
+}
+
+fn limit(files: Option<u64>) -> u64 {
+    files.unwrap_or(u64::MAX)
+}
+
+/// HTTP connections at once: those that the files of the process leave room for, each with a connection to a shard.
+pub(super) fn http_connections_max() -> usize {
+    let limit = limit(getrlimit(Resource::Nofile).current);
+    usize::try_from(limit / 16).unwrap_or(usize::MAX).clamp(16, 1024)
+}
+
+impl FileShare {
+    /// Of a process that may have `limit` files open, and has `peers` other nodes to talk to. Where files are few, connections come
+    /// before segments: those can be closed and opened again.
+    pub(super) fn of(limit: u64, shards: u16, peers: usize) -> Self {
+        let share = limit.saturating_sub(FILES_OF_PROCESS) / u64::from(shards.max(1));
+        let free = share.saturating_sub(FILES_OF_SHARD + CONNECTIONS_PER_PEER * peers as u64);
+        let segment_files =
+            free.saturating_sub(CONNECTIONS_MIN).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX as u64);
+        let connections = free.saturating_sub(segment_files).max(CONNECTIONS_MIN);
+        let bounded = |files| usize::try_from(files).unwrap_or(usize::MAX);
+        Self {
+            connections_max: bounded(connections).min(CONNECTIONS_MAX),
+            segment_files_max: bounded(segment_files),
+        }
+    }
+
+    /// Tells people who may want to raise the limit.
+    pub(super) fn tell_if_low(self, limit: u64) {
+        let Self { connections_max, segment_files_max } = self;
+        if connections_max < CONNECTIONS_EXPECTED {
+            warn!(
+                limit,
+                "the limit of open files is low: each shard takes {connections_max} connections and keeps \
+                 {segment_files_max} segments open for readers; raise the hard limit (ulimit -Hn 65536, or \
+                 LimitNOFILE=65536 of a systemd unit)"
+            );
+        } else if connections_max < CONNECTIONS_MAX {
+            debug!(limit, "open files are limited: each shard takes {connections_max} connections");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_have_their_share_before_connections_do_and_few_of_both_are_left_where_there_are_few() {
+        let share = |limit, shards| {
+            let FileShare { connections_max, segment_files_max } = FileShare::of(limit, shards, 0);
+            (connections_max, segment_files_max)
+        };
+        assert_eq!(share(u64::MAX, 64), (CONNECTIONS_MAX, SEGMENT_FILES_MAX));
+        assert_eq!(share(1 << 20, 4), (CONNECTIONS_MAX, SEGMENT_FILES_MAX));
+        assert_eq!(share(1024, 1), (1024 - 64 - 128, SEGMENT_FILES_MAX));
+        assert_eq!(share(1024, 4), (240 - 128, SEGMENT_FILES_MAX));
+        assert_eq!(share(1024, 8), (16, 120 - 64 - 16));
+        for (limit, shards) in [(1024, 16), (64, 1), (0, 1)] {
+            assert_eq!(share(limit, shards), (CONNECTIONS_MIN as usize, SEGMENT_FILES_MIN as usize));
+        }
+    }
+
+    #[test]
+    fn the_limit_is_as_high_as_it_may_be() {
+        let before = getrlimit(Resource::Nofile);
+        let raised = raise_limit();
+        assert_eq!(getrlimit(Resource::Nofile).current, before.maximum);
+        assert_eq!(raised, limit(before.maximum));
+    }
+}

@@ -1,0 +1,149 @@
+//! A node asks to be a member of a cluster, before it has any shards: one question on a connection of its own, asked until it is answered.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ringmain_tls::NodeTls;
+use ringmain_wire::native::frame;
+use ringmain_wire::peer::{Admission, Application, Kind, Reason, Refusal, encode};
+use rustls::{ClientConnection, StreamOwned};
+use tracing::{info, warn};
+
+use super::now;
+
+/// So long it goes on asking: hosts start in any order.
+const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
+/// What passes within this time is not worth a word.
+const TOLD_AFTER: Duration = Duration::from_secs(1);
+/// Between two rounds of questions.
+const ASKED_EVERY: Duration = Duration::from_millis(100);
+/// For a connection, and for an answer on it.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+/// Largest answer.
+const ANSWER_BYTES_MAX: u32 = 64 << 10;
+
+/// Why a node is no member, in words.
+enum Unadmitted {
+    /// It may be one if it asks again.
+    Yet(String),
+    /// Not before people have changed something.
+    Ever(String),
+}
+
+impl From<io::Error> for Unadmitted {
+    fn from(error: io::Error) -> Self {
+        match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+            Some(error) => Self::Ever(format!(
+                "TLS fails: {error}; both need certificates of the authority in --tls-node-ca"
+            )),
+            None if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+                Self::Yet("it does not answer".to_owned())
+            }
+            None => Self::Yet(error.to_string()),
+        }
+    }
+}
+
+/// Asks the nodes at these hosts and ports in turns, for a node that listens for others at `rpc`.
+///
+/// # Errors
+/// Why it is no member, and what to do.
+pub(super) fn ask(
+    nodes: &[(String, u16)],
+    rpc: SocketAddr,
+    application: &Application,
+    tls: Option<&NodeTls>,
+) -> Result<Admission, String> {
+    let (began, mut told) = (now(), Vec::new());
+    loop {
+        let mut problems = Vec::new();
+        for (host, port) in nodes {
+            let address = format!("{host}:{port}");
+            match ask_one(&address, rpc, application, tls) {
+                Ok(admission) => {
+                    info!("admitted as node {} by the node at {address}", admission.node);
+                    return Ok(admission);
+                }
+                Err(Unadmitted::Ever(words)) => {
+                    return Err(format!("cannot join the cluster at {address}: {words}"));
+                }
+                Err(Unadmitted::Yet(words)) => problems.push(format!("{address}: {words}")),
+            }
+        }
+        let waited = now().duration_since(began);
+        if waited >= ADMITTED_WITHIN {
+            let (seconds, problems) = (ADMITTED_WITHIN.as_secs(), problems.join(", "));
+            return Err(format!("no node has let this one join within {seconds} s: {problems}"));
+        }
+        if waited >= TOLD_AFTER && problems != told {
+            warn!("not in the cluster yet, and asking on: {}", problems.join(", "));
+            told = problems;
+        }
+        std::thread::park_timeout(ASKED_EVERY);
+    }
+}
+
+fn ask_one(
+    address: &str,
+    rpc: SocketAddr,
+    application: &Application,
+    tls: Option<&NodeTls>,
+) -> Result<Admission, Unadmitted> {
+    let mut connected = Err(io::Error::other("that name has no address"));
+    for found in address.to_socket_addrs()? {
+        connected = connected.or_else(|_| TcpStream::connect_timeout(&found, ANSWERED_WITHIN));
+    }
+    let mut stream = connected?;
+    let there = stream.peer_addr()?.ip();
+    if rpc.ip().is_loopback() && !there.is_loopback() {
+        let words = format!("its nodes would not reach this one at {rpc}; use --rpc 0.0.0.0:{}", rpc.port());
+        return Err(Unadmitted::Ever(words));
+    }
+    stream.set_read_timeout(Some(ANSWERED_WITHIN))?;
+    stream.set_write_timeout(Some(ANSWERED_WITHIN))?;
+    match tls {
+        Some(tls) => {
+            let session =
+                ClientConnection::new(Arc::clone(&tls.client), there.into()).map_err(io::Error::other)?;
+            exchange(&mut StreamOwned::new(session, stream), application)
+        }
+        None => exchange(&mut stream, application),
+    }
+}
+
+fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Result<Admission, Unadmitted> {
+    let no_node = || {
+        let words = "no node of this release listens there for others; give the address that its ready line has behind rpc=";
+        Unadmitted::Ever(words.to_owned())
+    };
+    stream.write_all(&encode(Kind::Apply, application, []).concat())?;
+    stream.flush()?;
+    let (mut answer, mut piece) = (Vec::new(), [0; 4_096]);
+    loop {
+        let Some((frame, _)) = frame::split(&answer, ANSWER_BYTES_MAX).map_err(|_| no_node())? else {
+            match stream.read(&mut piece)? {
+                0 => {
+                    return Err(Unadmitted::Yet(
+                        "it hangs up; is that the port of --rpc, and does it need TLS?".to_owned(),
+                    ));
+                }
+                bytes => answer.extend_from_slice(&piece[..bytes]),
+            }
+            continue;
+        };
+        return match Kind::from_number(frame.header.api) {
+            Some(Kind::Admitted) => frame::decode(frame.body).map_err(|_| no_node()),
+            Some(Kind::Refusal) => {
+                let Refusal { reason, message } = frame::decode(frame.body).map_err(|_| no_node())?;
+                Err(match Reason::from_number(reason) {
+                    Some(Reason::NotYet) => Unadmitted::Yet(message),
+                    Some(_) => Unadmitted::Ever(message),
+                    None => no_node(),
+                })
+            }
+            _ => Err(no_node()),
+        };
+    }
+}

@@ -1,0 +1,256 @@
+//! What a node that starts is to others: alone, one of those that found a cluster, a member, or about to be one.
+
+use ringmain_node::host::{ShardHost, StartHistory};
+use ringmain_node::peer::{Links, PeerAddress, copy_of};
+use ringmain_tls::Tls;
+use ringmain_wal::state::ReplicaId;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
+use ringmain_wire::peer::{Admission, Application, Introduction, Site, VERSION};
+
+use super::ports::Ports;
+use super::setup::{ClusterSetup, Setup};
+use super::{ServeError, joining};
+use crate::boot::directory::DirectoryError;
+use crate::boot::disk::DataDirectory;
+use crate::boot::{self, BootError, Booted, Claim};
+
+/// Who a node is, before its data directory is read.
+pub(super) struct Arrival {
+    pub(super) node: NodeId,
+    /// Of one that has just joined a cluster.
+    admission: Option<Admission>,
+}
+
+impl Arrival {
+    /// A new directory, which is going to be called `disk` unless it has asked under another name before, joins the cluster that it is
+    /// told to: that may give it its number.
+    pub(super) fn of(
+        setup: &Setup,
+        directory: &mut DataDirectory,
+        disk: &mut [u8; 16],
+        ports: &Ports,
+        tls: Option<&Tls>,
+    ) -> Result<Self, ServeError> {
+        // A certificate is made out for one number.
+        let wanted = Some(setup.options.node)
+            .filter(|_| !setup.takes_any_id || tls.is_some_and(|tls| tls.nodes().is_some()));
+        if let Some(superblock) = boot::owner(directory) {
+            return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
+        }
+        // One that is neither is refused by the start, and must not have become a member before.
+        let join = setup.cluster.as_ref().map_or(&[][..], |cluster| &cluster.join);
+        let admission = if !join.is_empty() && boot::is_new(directory) {
+            *disk = boot::name_disk(directory, *disk).map_err(failed)?;
+            apply(setup, join, wanted, *disk, ports, tls)?
+        } else {
+            None
+        };
+        Ok(Self {
+            node: admission.as_ref().map_or(setup.options.node, |admission| admission.node),
+            admission,
+        })
+    }
+}
+
+/// Asks to be a member, if there are `seeds` to ask.
+fn apply(
+    setup: &Setup,
+    seeds: &[(String, u16)],
+    node: Option<NodeId>,
+    disk: [u8; 16],
+    ports: &Ports,
+    tls: Option<&Tls>,
+) -> Result<Option<Admission>, ServeError> {
+    let Some((cluster, rpc)) = setup.cluster.as_ref().filter(|_| !seeds.is_empty()).zip(ports.addresses.rpc)
+    else {
+        return Ok(None);
+    };
+    let site = Site {
+        host: cluster.rpc_host.clone().unwrap_or_default(),
+        port: rpc.port(),
+        rack: setup.rack.clone(),
+    };
+    let application = Application { version_max: VERSION, node, disk, site };
+    joining::ask(seeds, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
+}
+
+fn refuse(words: String) -> ServeError {
+    ServeError::Boot(BootError::Identity(words))
+}
+
+fn failed(error: DirectoryError) -> ServeError {
+    ServeError::Boot(error.into())
+}
+
+/// Makes the refusal durable if `error` says that a cluster has claimed this node, and returns the error to report.
+pub(super) fn record_claim(error: ServeError, directory: &mut DataDirectory, node: NodeId) -> ServeError {
+    let ServeError::Storage(message) = &error else { return error };
+    let Some(claim) = Claim::claimant(message) else { return error };
+    if let Err(error) = Claim::record(directory, claim) {
+        tracing::error!(
+            "node {node} may serve alone at its next start, because the refusal was not stored: {error}"
+        );
+    }
+    refuse_claimed(directory, claim)
+}
+
+fn refuse_claimed(directory: &DataDirectory, claim: &str) -> ServeError {
+    refuse(Claim::refusal(claim, &directory.root().display().to_string()))
+}
+
+/// What each shard is told of other nodes, beside its links with them.
+#[derive(Clone, Debug)]
+pub(super) struct Among {
+    cluster: Option<ClusterSetup>,
+    rack: Option<String>,
+    /// Where native clients of other nodes are to look for this one: empty for where those find it.
+    native_host: String,
+    /// It has no peers, and listens for the first.
+    is_alone: bool,
+    /// A cluster that claims it stops it.
+    is_new: bool,
+}
+
+impl Among {
+    /// Connects a shard to the other nodes.
+    pub(super) fn link(self, host: ShardHost, links: Option<Links>, history: StartHistory) -> ShardHost {
+        let Some((links, cluster)) = links.zip(self.cluster) else { return host.with_site(None, self.rack) };
+        let host = host
+            .linked(links)
+            .with_site(cluster.rpc_host, self.rack)
+            .with_catch_up_rate(cluster.catch_up_rate)
+            .with_native_host(self.native_host)
+            .with_loss_accepted(cluster.accepts_loss)
+            .with_new_directory(self.is_new)
+            .with_former_ends(history);
+        if self.is_alone { host.alone_for_now() } else { host }
+    }
+}
+
+/// How a node stands to others, once its data directory is read.
+pub(super) struct Membership {
+    pub(super) among: Among,
+    /// How many others it talks to.
+    pub(super) peers: usize,
+    /// What its first shard says of itself.
+    this: Introduction,
+    /// Whom it asks first.
+    addresses: Vec<PeerAddress>,
+    /// Whom it asks where the members are, while some cannot be reached.
+    seeds: Vec<(String, u16)>,
+    needs_tls: bool,
+    needs_certificates: bool,
+}
+
+impl Membership {
+    pub(super) fn of(
+        setup: &Setup,
+        Arrival { node, mut admission }: Arrival,
+        directory: &mut DataDirectory,
+        booted: &Booted,
+        ports: &mut Ports,
+        tls: Option<&Tls>,
+    ) -> Result<Self, ServeError> {
+        let (catalog, cluster, disk) = (&booted.catalog, setup.cluster.as_ref(), booted.superblock.disk_id);
+        let metadata =
+            booted.partitions.iter().flatten().find(|partition| partition.id() == PartitionId::METADATA);
+        let is_copy = metadata.is_some_and(|log| log.is_replicated());
+        if !is_copy
+            && metadata.is_some_and(|log| log.end() > Offset::ZERO)
+            && cluster.is_some_and(|it| !it.join.is_empty())
+        {
+            return Err(refuse(
+                "the data directory has topics from running alone, which a cluster cannot take over; join with an empty one, or let \
+                 the others join this node"
+                    .to_owned(),
+            ));
+        }
+        ports.addresses.node = node;
+        if let Some(site) =
+            catalog.layout().site(node).filter(|_| cluster.is_some_and(|cluster| cluster.or_any_port))
+        {
+            ports.move_rpc(site.port);
+        }
+        let others: Vec<NodeId> =
+            catalog.members().iter().map(|member| member.node).filter(|other| *other != node).collect();
+        let knows_the_way = catalog.shows_the_way(ReplicaId { node, copy: copy_of(disk) });
+        let stored = boot::load_seeds(directory).map_err(failed)?;
+        let seeds = match cluster {
+            Some(cluster) if !cluster.join.is_empty() => cluster.join.clone(),
+            Some(cluster) if cluster.peers.is_empty() => stored.clone(),
+            // `--peers` overrides them: on a restored copy they lead to the original cluster.
+            _ => Vec::new(),
+        };
+        if admission.is_none() && !knows_the_way {
+            // It ended before it had learnt where the others are.
+            admission = apply(setup, &seeds, Some(node), disk, ports, tls)?;
+        }
+        if !seeds.is_empty() && seeds != stored {
+            boot::store_seeds(directory, &seeds).map_err(failed)?;
+        }
+        let mut addresses = cluster.map(|cluster| cluster.peers.clone()).unwrap_or_default();
+        let told = admission.iter().flat_map(|admission| admission.members.iter().cloned());
+        addresses.extend(told.map(|(node, host, port)| PeerAddress { node, host, port }));
+        addresses.retain(|address| address.node != node);
+        let is_lost = addresses.is_empty() && !others.is_empty() && !knows_the_way;
+        if is_lost || cluster.is_none() && catalog.cluster().is_some() {
+            let nodes =
+                catalog.members().iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(", ");
+            let remedy = if is_lost {
+                "start this one with --peers, as the others"
+            } else {
+                "let this one listen for them, with --rpc and, where it asks for logins, with --tls-node-ca"
+            };
+            return Err(refuse(format!(
+                "the data directory belongs to a cluster of the nodes {nodes}; {remedy}"
+            )));
+        }
+        let is_alone = addresses.is_empty() && !is_copy;
+        let claim = Claim::of(directory, booted).map_err(failed)?;
+        if is_alone && let Claim::Recorded(claim) = &claim {
+            return Err(refuse_claimed(directory, claim));
+        }
+        if is_alone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
+            tracing::warn!("--accept-loss changes nothing: this node has no others to lose");
+        }
+        let native = ports.addresses.native.ip();
+        let own = (!native.is_unspecified()).then(|| native.to_string());
+        let native_host = cluster.and_then(|cluster| cluster.native_host.clone()).or(own).unwrap_or_default();
+        let this = Introduction {
+            cluster: admission.map(|admission| admission.cluster),
+            node,
+            disk,
+            generation: booted.superblock.generation.0,
+            shard: ShardId(0),
+            ports: ports.rpc.clone(),
+            software: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        Ok(Self {
+            among: Among {
+                cluster: cluster.cloned(),
+                rack: setup.rack.clone(),
+                native_host,
+                is_alone,
+                is_new: claim == Claim::Stops,
+            },
+            peers: addresses.len().max(others.len()),
+            this,
+            addresses,
+            seeds,
+            needs_tls: tls.is_some_and(Tls::is_required),
+            needs_certificates: tls.is_some_and(|tls| tls.nodes().is_some()),
+        })
+    }
+
+    /// Those of a shard; none where the node listens for no others.
+    pub(super) fn links(&self, shard: ShardId) -> Option<Links> {
+        let cluster = self.among.cluster.as_ref()?;
+        let host = cluster.rpc_host.clone().unwrap_or_default();
+        let own = self.this.ports.first().filter(|_| !cluster.peers.is_empty());
+        let own = own.map(|&port| PeerAddress { node: self.this.node, host, port });
+        let addresses = self.addresses.iter().cloned().chain(own).collect();
+        let links = Links::new(Introduction { shard, ..self.this.clone() }, addresses);
+        let links = links.with_seeds(&self.seeds).with_name(cluster.rpc_name.clone());
+        Some(links.with_tls_needed(self.needs_tls).with_certificates_needed(self.needs_certificates))
+    }
+}

@@ -1,0 +1,579 @@
+//! Starts a node: locks and boots its data directory, binds its ports, runs a thread a shard, and stops them in order.
+
+mod beside;
+mod cores;
+mod descriptors;
+mod driver;
+mod encryption;
+mod error;
+mod filesystem;
+mod found;
+mod group_limits;
+mod host_memory;
+mod joining;
+mod logins;
+mod loopback;
+mod membership;
+mod ports;
+mod reserve;
+mod setup;
+mod shards;
+mod stop;
+mod traces;
+mod wall_clock;
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use ringmain_access::seats::Seats;
+use ringmain_access::vouching::Voucher;
+use ringmain_access::wrong_port::ClientPorts;
+use ringmain_gateway::{Gateway, GatewayOptions, Port};
+use ringmain_node::host::mail::QUEUE_ROOM;
+use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
+use ringmain_node::kafka::DiskRoom;
+use ringmain_shard::mailbox::mesh;
+pub use ringmain_shard::ring::Driver;
+use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
+use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::{SharingConfig, StoreConfig, UpkeepConfig};
+use ringmain_tls::Tls;
+use ringmain_wal::block::BLOCK_BYTES;
+use ringmain_wal::commit::GroupCommitConfig;
+use ringmain_wal::group::{LogId, LogSalt};
+use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
+use ringmain_wire::native::frame::FRAME_BYTES_MAX_DEFAULT;
+use tokio::sync::oneshot;
+use tokio::time::MissedTickBehavior;
+use tracing::{info, warn};
+
+use crate::boot::disk::DataDirectory;
+use crate::boot::{BootOptions, Booted, Entropy};
+
+pub use beside::Beside;
+use descriptors::FileShare;
+pub use descriptors::raise_limit;
+use driver::Choice;
+pub use error::ServeError;
+pub use group_limits::GroupLimits;
+pub use host_memory::{SHARD_BYTES_MIN, shards_with_room};
+pub use loopback::LoopbackPorts;
+use membership::{Arrival, Membership, record_claim};
+use ports::Addresses;
+pub use ports::{RPC_SHARDS_PORT, overlap};
+use reserve::Reserves;
+
+pub use setup::Setup;
+use shards::{Shard, ShardEvent, Shards};
+use stop::{StopRequest, StopRequests};
+use traces::Exporter;
+pub use traces::TraceSettings;
+
+/// Memory for appends that no write has begun for, a shard.
+const GATHERED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// How often the size of the disk is asked for, and what is free of it.
+const DISK_LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
+/// How often files for TLS are looked at, which somebody may have renewed.
+const CERTIFICATE_LOOKED_AT_EVERY: Duration = Duration::from_secs(3);
+/// A stop that takes longer than this is a bug; the process ends all the same.
+const STOP_AT_MOST: Duration = Duration::from_secs(9);
+
+/// What a broker is started with.
+#[derive(Clone, Debug)]
+pub struct ServeOptions {
+    /// Where its data lives; made if it does not exist.
+    pub data_dir: PathBuf,
+    /// Which node of the cluster it is.
+    pub node: NodeId,
+    /// Shards, one thread each.
+    pub shards: u16,
+    /// Where native clients connect.
+    pub native: SocketAddr,
+    /// Shard *i* also listens on this port plus *i*; `None` takes any free ports.
+    pub native_shards: Option<u16>,
+    /// How long a shard polls before it sleeps.
+    pub spin: Duration,
+    /// Whether each shard is bound to a core.
+    pub pin_cores: bool,
+    /// Memory of each shard for records that lie in no segment yet and for those that readers are likely to want, in
+    /// bytes; `None`: what the host has to spare.
+    pub memory_bytes: Option<usize>,
+    /// Bytes of each shard's log.
+    pub log_bytes_max: u64,
+    /// Whether log files full of large batches stay as segments.
+    pub writes_once: bool,
+    /// How each shard's log is written.
+    pub groups: GroupLimits,
+    /// How fast and how often segments are inspected and let go.
+    pub upkeep: UpkeepConfig,
+    /// Print the ready line as JSON.
+    pub json: bool,
+    /// What else to say at the start.
+    pub warnings: Vec<String>,
+}
+
+impl ServeOptions {
+    /// A small broker that shares a machine with its clients: it listens on free ports of loopback, sleeps when there is
+    /// nothing to do, is bound to no core, and has 64 MiB of memory and 256 MiB of log a shard.
+    #[must_use]
+    pub fn small(data_dir: PathBuf, shards: u16) -> Self {
+        Self {
+            data_dir,
+            node: NodeId(1),
+            shards,
+            native: SocketAddr::from(([127, 0, 0, 1], 0)),
+            native_shards: None,
+            spin: Duration::ZERO,
+            pin_cores: false,
+            memory_bytes: Some(64 << 20),
+            log_bytes_max: 256 << 20,
+            writes_once: true,
+            groups: GroupLimits::default(),
+            upkeep: UpkeepConfig::default(),
+            json: false,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+/// Runs a broker until a signal tells it to stop.
+///
+/// # Errors
+/// When it cannot start or go on; each says what to do about it.
+pub fn serve(options: &ServeOptions) -> Result<(), ServeError> {
+    Setup::new(options.clone()).serve()
+}
+
+/// Runs a broker until it is wished to stop; says where it listens as soon as it does.
+fn run(
+    setup: &Setup,
+    voucher: &Voucher,
+    stop: impl FnOnce() -> std::io::Result<StopRequests>,
+    listening: impl FnOnce(Addresses, &Choice),
+) -> Result<(), ServeError> {
+    for warning in &setup.options.warnings {
+        warn!("{warning}");
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
+    let runtime = runtime.map_err(ServeError::Runtime)?;
+    runtime.block_on(async {
+        // Before anything else, so that no signal is missed and none kills the process half-way.
+        let mut stop = stop().map_err(ServeError::Runtime)?;
+        let mut node = tokio::select! {
+            started = start_aside(setup, voucher) => started?,
+            // Recovery leaves off where it is, as a crash would have it do.
+            _ = stop.next() => return Ok(()),
+        };
+        match node.wait_until_listening(&mut stop).await? {
+            Start::Listening => {
+                let addresses = node.open_http(setup)?;
+                listening(addresses, &node.driver);
+            }
+            // Nothing was accepted yet, so there is nothing to finish.
+            Start::Stopped => return Ok(()),
+        }
+        node.run(&mut stop).await
+    })
+}
+
+/// How a start ended.
+#[derive(Debug, PartialEq, Eq)]
+enum Start {
+    /// It serves.
+    Listening,
+    /// It was told to stop before it served.
+    Stopped,
+}
+
+/// A node whose shards run.
+struct Node {
+    addresses: Addresses,
+    driver: Choice,
+    shards: Shards,
+    /// For HTTP, until it is served.
+    http_port: Option<Port>,
+    http: Option<Gateway>,
+    /// What that shows the shards.
+    voucher: Voucher,
+    /// Where it helps.
+    reserves: Option<Reserves>,
+    /// What Kafka clients are told of the disk.
+    disk: DiskRoom,
+    /// Where it was asked for.
+    tls: Option<Arc<Tls>>,
+    /// Sends spans, until it is dropped.
+    exporter: Option<Exporter>,
+    /// Released when the node is gone.
+    directory: DataDirectory,
+}
+
+/// Starts a node on a thread of its own: with much to recover that takes a while, in which a wish to stop is to be heard.
+async fn start_aside(setup: &Setup, voucher: &Voucher) -> Result<Node, ServeError> {
+    let (sender, started) = oneshot::channel();
+    let (setup, voucher) = (setup.clone(), voucher.clone());
+    let starting = move || {
+        // Nobody waits for it where the process is about to end.
+        drop(sender.send(start(&setup, voucher)));
+    };
+    let thread = std::thread::Builder::new().name("ringmain-start".to_owned()).spawn(starting);
+    let thread = thread.map_err(ServeError::Runtime)?;
+    match started.await {
+        Ok(node) => node,
+        Err(_) => match thread.join() {
+            Ok(()) => unreachable!("it says what came of it before it ends"),
+            Err(panic) => std::panic::resume_unwind(panic),
+        },
+    }
+}
+
+fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
+    let Setup { options, groups: group_settings, .. } = setup;
+    let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, options.node, wall_clock()));
+    let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
+    let descriptors = raise_limit();
+
+    // Where there is none, nothing is left behind.
+    let driver = Choice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;
+    let mut directory = DataDirectory::lock(&options.data_dir)
+        .map_err(|error| ServeError::locking(&options.data_dir, error))?;
+    filesystem::prepare(directory.root());
+    let direct_io = probe_direct_io(directory.root())
+        .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
+    // Without direct IO one group is written at a time, whatever the disk likes.
+    let groups = if direct_io {
+        options.groups.or_advised(directory.root())
+    } else {
+        GroupLimits { in_flight: Some(1), ..options.groups }
+    };
+    let mut ports = ports::bind(setup)?;
+    filesystem::warn_of(directory.root(), direct_io);
+    // Before replay fills memory with what it finds.
+    let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
+    let (mut entropy, seed) = draw_entropy();
+    let arrival = Arrival::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
+    let node = arrival.node;
+    let boot_options = BootOptions {
+        node,
+        shards: options.shards,
+        tail_bytes_max: tail_bytes_max.saturating_mul(usize::from(options.shards)) / 2,
+        now: wall_clock(),
+        entropy,
+    };
+    let last_seen = wall_clock::last_written(directory.root());
+    let booted = reserve::boot_with_room(&mut directory, boot_options).map_err(ServeError::Boot)?;
+    let history = crate::boot::record_start(&mut directory, &booted, seed);
+    driver.tell(setup.driver);
+    let mut reserves = Reserves::of(directory.root(), options.shards);
+    reserves.iter_mut().for_each(Reserves::keep);
+
+    let membership = Membership::of(setup, arrival, &mut directory, &booted, &mut ports, tls.as_deref())?;
+    let files = FileShare::of(descriptors, options.shards, membership.peers);
+    files.tell_if_low(descriptors);
+    let room = files.connections_max as u64 * u64::from(options.shards);
+    if let Some(limit) = setup.connection_limits.of_node.filter(|limit| u64::from(limit.get()) > room) {
+        warn!("listen.connections_max is {limit}, but the shards have room for {room} connections");
+    }
+    let seats = Arc::new(Seats::new(setup.connection_limits, room, seed));
+    let addresses = ports.addresses;
+    let http = ports.http.as_ref().map(Port::address);
+    let needs_tls = tls.as_ref().is_some_and(|tls| tls.is_required());
+    let client_ports = ClientPorts { needs_tls, ..Addresses { http, ..addresses }.client_ports() };
+    let mut kafka = setup.kafka_settings(&addresses);
+    let endpoints = ports.endpoints.clone();
+
+    let user_rules = logins::user_rules(setup, tls.as_deref());
+    if user_rules.is_none() {
+        logins::warn_if_shut(setup.logins, &booted.catalog);
+    }
+    let leader_epoch = booted.leader_epoch();
+    let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
+    let mut former_logs = Some(former_logs);
+    let rendezvous = Rendezvous::of(usize::from(options.shards));
+    let mailboxes = mesh(usize::from(options.shards), QUEUE_ROOM);
+    let data_path = std::path::absolute(directory.root())
+        .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
+    kafka.data_dir = data_path.display().to_string();
+    let cores = cores::of_shards(options.shards, options.pin_cores);
+    let disk = kafka.disk.clone();
+    let encryption = tls.as_deref().map(|tls| encryption::of(tls, setup.logins));
+    let exporter = setup.traces.as_ref().map(|settings| {
+        Exporter::start(settings, (superblock.cluster_id, node), options.shards, draw_entropy().1)
+    });
+    let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
+    let mut shards = Vec::new();
+    for (((number, partitions), mailbox), sockets) in
+        (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
+    {
+        let commit = GroupCommitConfig {
+            log_bytes_max: options.log_bytes_max,
+            file_bytes: log_file_bytes(options.log_bytes_max),
+            ..groups.apply(GroupCommitConfig::new(superblock.generation, LogId(number), superblock.log_salt))
+        };
+        let host = HostConfig {
+            identity: Identity {
+                cluster_id: superblock.cluster_id,
+                node,
+                shard: ShardId(number),
+                shards: options.shards,
+                endpoints: endpoints.clone(),
+                frame_bytes_max: FRAME_BYTES_MAX_DEFAULT,
+                seed,
+            },
+            store: StoreConfig {
+                commit,
+                leader_epoch,
+                tail_bytes_max,
+                gathered_bytes_max: GATHERED_BYTES_MAX.min(tail_bytes_max / 4),
+                settle: settling(options, tail_bytes_max),
+                upkeep: options.upkeep.clone(),
+            },
+            lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
+            catalog: catalog.clone(),
+            partitions,
+            damaged: damaged.clone(),
+            former_logs: former_logs.take(),
+        };
+        let links = membership.links(ShardId(number));
+        // With it, a shard that outlives the node keeps other brokers out.
+        let data_directory = directory
+            .descriptor()
+            .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
+        shards.push(Shard {
+            host,
+            kafka: kafka.clone(),
+            client_ports,
+            groups: group_settings.clone().unwrap_or_default(),
+            transaction_timeout_max: setup.transaction_timeout_max,
+            links,
+            among: membership.among.clone(),
+            history: history.clone(),
+            data_directory,
+            encryption: encryption.clone(),
+            logins: logins::of_shard(setup.logins, &voucher)?
+                .with_certificates(user_rules.clone())
+                .with_bypass(setup.bypasses_auth)
+                .with_lifetime(setup.login_lifetime),
+            certificate: tls.as_ref().map(|tls| tls.standing()),
+            keeps_room: reserves.is_some(),
+            hot_share: setup.hot_share,
+            data_path: data_path.clone(),
+            driver: driver.clone(),
+            direct_io,
+            files,
+            seats: Arc::clone(&seats),
+            traces: exporter.as_ref().map(Exporter::outlet),
+            last_seen,
+            core: cores[usize::from(number)],
+            spin: options.spin,
+            sockets,
+            mailbox,
+            doorbell: Doorbell::create().map_err(ServeError::Runtime)?,
+            rendezvous: rendezvous.clone(),
+        });
+    }
+    let shards = Shards::spawn(shards)?;
+    let http_port = ports.http;
+    Ok(Node {
+        addresses,
+        driver,
+        shards,
+        http_port,
+        http: None,
+        voucher,
+        reserves,
+        disk,
+        tls,
+        exporter,
+        directory,
+    })
+}
+
+impl Node {
+    async fn wait_until_listening(&mut self, stop: &mut StopRequests) -> Result<Start, ServeError> {
+        let mut silent = self.shards.count();
+        while silent > 0 {
+            tokio::select! {
+                event = self.shards.next_event() => match event {
+                    ShardEvent::Listening => silent -= 1,
+                    ShardEvent::Ended(shard) => {
+                        let error = self.shards.why_ended(shard);
+                        return Err(record_claim(error, &mut self.directory, self.addresses.node));
+                    }
+                },
+                _ = stop.next() => return Ok(Start::Stopped),
+            }
+        }
+        Ok(Start::Listening)
+    }
+
+    /// Serves HTTP, if that was asked for, and says where the node listens.
+    fn open_http(&mut self, setup: &Setup) -> Result<Addresses, ServeError> {
+        if let Some((port, asked)) = self.http_port.take().zip(setup.http.as_ref()) {
+            let advertised = setup.kafka.iter().filter_map(|kafka| kafka.settings.advertised_host.clone());
+            let native = setup.cluster.iter().filter_map(|cluster| cluster.native_host.clone());
+            let options = GatewayOptions {
+                native: self.addresses.native,
+                data_dir: setup.options.data_dir.clone(),
+                names: asked.names.iter().cloned().chain(advertised).chain(native).collect(),
+                rate: asked.rate,
+                connections_max: descriptors::http_connections_max(),
+                ports: self.addresses.client_ports(),
+                tls: self.tls.clone(),
+                user_rules: logins::user_rules(setup, self.tls.as_deref()),
+                voucher: self.voucher.clone(),
+            };
+            let (gateway, address) = Gateway::start(port, options)
+                .map_err(|error| ServeError::bind_for("--http", asked.address, error))?;
+            if address.port() != asked.address.port() && asked.address.port() != 0 {
+                warn!("port {} is taken: HTTP is served on {address}", asked.address.port());
+            }
+            self.http = Some(gateway);
+            self.addresses.http = Some(address);
+        }
+        Ok(self.addresses)
+    }
+
+    /// Until HTTP is served no more; for ever where it never was.
+    async fn http_ended(http: &mut Option<Gateway>) {
+        match http {
+            Some(gateway) => gateway.ended().await,
+            None => std::future::pending().await,
+        }
+        *http = None;
+    }
+
+    /// Until a shard fails or all have stopped as asked.
+    async fn run(mut self, stop: &mut StopRequests) -> Result<(), ServeError> {
+        let mut running = self.shards.count();
+        let mut deadline = None;
+        let mut wall_clock = std::pin::pin!(wall_clock::tell_of_jumps());
+        let mut looking = tokio::time::interval(DISK_LOOKED_AT_EVERY);
+        looking.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut keeping = tokio::time::interval(reserve::KEPT_EVERY);
+        keeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut renewing = tokio::time::interval(CERTIFICATE_LOOKED_AT_EVERY);
+        renewing.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while running > 0 {
+            let too_late = async {
+                match deadline {
+                    Some(deadline) => tokio::time::sleep_until(deadline).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                event = self.shards.next_event() => match event {
+                    ShardEvent::Listening => {}
+                    ShardEvent::Ended(shard) => {
+                        let ended = self.shards.check_ended(shard);
+                        ended.map_err(|error| record_claim(error, &mut self.directory, self.addresses.node))?;
+                        running -= 1;
+                    }
+                },
+                signal = stop.next() => {
+                    if deadline.is_some() {
+                        // A second Ctrl-C is somebody who does not want to wait; a second SIGTERM is the same wish again.
+                        match signal {
+                            StopRequest::Interrupt => return Err(ServeError::Interrupted),
+                            StopRequest::Terminate => continue,
+                        }
+                    }
+                    info!("stopping: finishing the requests that were accepted");
+                    match &self.http {
+                        // Its requests are finished first: the shards have to answer them.
+                        Some(http) => http.close(),
+                        None => self.shards.request_shutdown(),
+                    }
+                    deadline = Some(tokio::time::Instant::now() + STOP_AT_MOST);
+                }
+                () = Self::http_ended(&mut self.http) => if deadline.is_some() {
+                    self.shards.request_shutdown();
+                },
+                () = too_late => return Err(ServeError::StopTookTooLong),
+                never = &mut wall_clock => match never {},
+                _ = looking.tick() => {
+                    if let Ok(found) = rustix::fs::statvfs(self.directory.root()) {
+                        self.disk.tell(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
+                    }
+                }
+                _ = renewing.tick(), if self.tls.is_some() => {
+                    self.tls.iter().for_each(|tls| tls.look(self::wall_clock()));
+                }
+                _ = keeping.tick(), if self.reserves.is_some() => self.reserves.iter_mut().for_each(Reserves::keep),
+            }
+        }
+        self.reserves.into_iter().for_each(Reserves::leave);
+        drop(self.exporter);
+        info!("stopped");
+        Ok(())
+    }
+}
+
+fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, started: Instant) {
+    let shards = options.shards;
+    let Addresses { node: id, native, rpc, kafka, kafka_tls, http } = addresses;
+    let Choice { driver, reason } = driver;
+    let further = [("kafka", kafka), ("kafka_tls", kafka_tls), ("http", http), ("rpc", rpc)];
+    let elapsed_ms = now().duration_since(started).as_millis();
+    let line = if options.json {
+        let mut line = serde_json::json!({
+            "event": "ready",
+            "node": id.get(),
+            "shards": shards,
+            "native": native.to_string(),
+            "driver": driver.to_string(),
+            "driver_reason": reason,
+            "elapsed_ms": u64::try_from(elapsed_ms).unwrap_or(u64::MAX),
+        });
+        for (name, address) in further {
+            if let Some(address) = address {
+                line[name] = address.to_string().into();
+            }
+        }
+        line.to_string()
+    } else {
+        let further = further.into_iter().filter_map(|(name, address)| Some(format!(" {name}={}", address?)));
+        let further: String = further.collect();
+        let why = reason.as_ref().map_or(String::new(), |reason| format!(", without io_uring: {reason}"));
+        format!(
+            "ready node={id} shards={shards} native={native}{further} driver={driver} in {elapsed_ms} ms{why}"
+        )
+    };
+    // Nobody may be listening, and the broker serves all the same.
+    let _ = writeln!(std::io::stdout(), "{line}");
+}
+
+/// How a shard with so much memory settles. A log file can stay as it is only where memory has room for it while the next one is filled.
+fn settling(options: &ServeOptions, tail_bytes_max: usize) -> SettleConfig {
+    let config = SettleConfig::within(tail_bytes_max, options.log_bytes_max);
+    let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
+    SettleConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
+}
+
+/// Files of a fifth of the log, so that there is always one to give back; the largest group fits, and none is so large
+/// that making it takes long.
+fn log_file_bytes(log_bytes_max: u64) -> u64 {
+    let fifth = log_bytes_max / 5;
+    (fifth - fifth % BLOCK_BYTES as u64).clamp(17 << 20, 64 << 20)
+}
+
+/// Random bytes for a new directory, and for this start alone.
+fn draw_entropy() -> (Entropy, u64) {
+    let draw = || uuid::Uuid::new_v4().into_bytes();
+    let number = || u64::from_le_bytes(core::array::from_fn(|place| draw()[place]));
+    let entropy = Entropy { cluster_id: draw(), disk_id: draw(), salt: LogSalt(number()) };
+    (entropy, number())
+}
+
+#[expect(clippy::disallowed_methods, reason = "how long a start takes is measured here and nowhere else")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the age of segments made by replay")]
+fn wall_clock() -> TimestampMs {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    TimestampMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}

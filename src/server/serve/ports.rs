@@ -1,0 +1,273 @@
+//! The ports of a node: one that all shards share, and one for each.
+
+use std::io;
+use std::net::SocketAddr;
+
+use ringmain_access::wrong_port::ClientPorts;
+use ringmain_gateway::Port;
+use ringmain_node::peer::RPC_PORT_DEFAULT;
+use ringmain_shard::ring::{BoundSocket, Sockets};
+use ringmain_wire::ids::{NodeId, ShardId};
+use ringmain_wire::native::messages::ShardEndpoint;
+use tracing::warn;
+
+use super::setup::{ClusterSetup, HttpSetup, KafkaSetup, Setup};
+use super::{ServeError, ServeOptions};
+
+/// Where a node at the usual port listens for other nodes with all shards but the first: on this port plus their number.
+pub const RPC_SHARDS_PORT: u16 = 33_100;
+
+/// Where a node is found.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Addresses {
+    /// The node.
+    pub(super) node: NodeId,
+    /// By native clients first.
+    pub(super) native: SocketAddr,
+    /// By other nodes first; none where it listens for none.
+    pub(super) rpc: Option<SocketAddr>,
+    /// By HTTP clients; none until it is served.
+    pub(super) http: Option<SocketAddr>,
+    /// By Kafka clients.
+    pub(super) kafka: Option<SocketAddr>,
+    /// By those that encrypt.
+    pub(super) kafka_tls: Option<SocketAddr>,
+}
+
+impl Addresses {
+    /// The ports of clients among them.
+    pub(super) fn client_ports(&self) -> ClientPorts {
+        let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
+        ClientPorts {
+            native: self.native.port(),
+            kafka: port(self.kafka),
+            kafka_tls: port(self.kafka_tls),
+            http: port(self.http),
+            needs_tls: false,
+        }
+    }
+}
+
+/// Bound and not yet listening.
+pub(super) struct Ports {
+    pub(super) addresses: Addresses,
+    /// Each shard's own port.
+    pub(super) endpoints: Vec<ShardEndpoint>,
+    /// The one for other nodes.
+    pub(super) rpc: Vec<u16>,
+    /// What each shard listens on.
+    pub(super) sockets: Vec<Sockets>,
+    /// The one for HTTP.
+    pub(super) http: Option<Port>,
+}
+
+impl Ports {
+    /// The first shard listens for other nodes at this port instead, if it can be had.
+    pub(super) fn move_rpc(&mut self, port: u16) {
+        let Some(wanted) =
+            self.addresses.rpc.filter(|rpc| rpc.port() != port).map(|rpc| SocketAddr::new(rpc.ip(), port))
+        else {
+            return;
+        };
+        match BoundSocket::bind_alone(wanted) {
+            Ok(bound) => {
+                (self.addresses.rpc, self.rpc[0], self.sockets[0].peer) = (Some(wanted), port, Some(bound));
+            }
+            Err(error) => warn!(
+                "other nodes know this one at port {port}, which cannot be had ({error}): they are told port {}",
+                self.rpc[0]
+            ),
+        }
+    }
+}
+
+pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
+    let Setup { options, cluster, kafka, kafka_tls, http, .. } = setup;
+    let address = options.native;
+    let failed = |error| ServeError::bind(address, error);
+    let shared = BoundSocket::bind_shared(address, usize::from(options.shards)).map_err(failed)?;
+    let native = shared.first().map_or(address, BoundSocket::address);
+    let kafka_shared = bind_kafka(setup, "--kafka", kafka.as_ref(), None)?;
+    let kafka = kafka_shared.first().map(BoundSocket::address);
+    let kafka_tls = kafka_tls.as_ref().filter(|_| setup.tls.is_some());
+    let tls_shared = bind_kafka(setup, "--kafka-tls", kafka_tls, kafka)?;
+    let kafka_tls = tls_shared.first().map(BoundSocket::address);
+    let (mut kafka_shared, mut tls_shared) = (kafka_shared.into_iter(), tls_shared.into_iter());
+    let mut endpoints = Vec::new();
+    let mut sockets = Vec::new();
+    let (mut rpc, mut rpc_ports) = (None, Vec::new());
+    for (number, shared) in (0..options.shards).zip(shared) {
+        let own = bind_own(options, number).map_err(failed)?;
+        endpoints.push(ShardEndpoint { shard: ShardId(number), port: own.address().port() });
+        let peer = cluster.as_ref().map(|cluster| bind_rpc(cluster, number)).transpose()?;
+        if let Some(peer) = &peer {
+            rpc.get_or_insert(peer.address());
+            rpc_ports.push(peer.address().port());
+        }
+        let (kafka, kafka_tls) = (kafka_shared.next(), tls_shared.next());
+        sockets.push(Sockets { shared: Some(shared), own: Some(own), peer, kafka, kafka_tls });
+    }
+    let http = http.as_ref().map(|HttpSetup { address, or_any_port, .. }| {
+        // The kernel would give it a port of the shards as long as they do not listen, and the log would send HTTP clients there.
+        let bound = sockets.iter().flat_map(|Sockets { shared, own, peer, kafka, kafka_tls }| {
+            [shared, own, peer, kafka, kafka_tls]
+        });
+        let is_taken = *or_any_port && bound.flatten().any(|bound| overlap(bound.address(), *address));
+        let wanted = if is_taken { SocketAddr::new(address.ip(), 0) } else { *address };
+        let port = Port::bind(wanted, *or_any_port);
+        port.map_err(|error| ServeError::bind_for("--http", *address, error))
+    });
+    let addresses = Addresses { node: options.node, native, rpc, kafka, kafka_tls, http: None };
+    Ok(Ports { addresses, endpoints, rpc: rpc_ports, sockets, http: http.transpose()? })
+}
+
+/// Whether two listeners at these addresses would have the same port. `[::]` counts as every address of the host: HTTP also
+/// serves IPv4 there.
+pub fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
+    let covers = |wide: SocketAddr, other: SocketAddr| {
+        wide.ip().is_unspecified() && (wide.is_ipv6() || other.is_ipv4())
+    };
+    let is_same_host = first.ip() == second.ip() || covers(first, second) || covers(second, first);
+    first.port() == second.port() && first.port() != 0 && is_same_host
+}
+
+/// Whether another listener of this node than the one for Kafka clients is to have the port of `kafka`.
+fn is_for_others(setup: &Setup, kafka: SocketAddr) -> bool {
+    let Setup { options, cluster, http, .. } = setup;
+    let ports = (0..options.shards).filter_map(|number| options.native_shards?.checked_add(number));
+    let shards = ports.map(|port| SocketAddr::new(options.native.ip(), port));
+    let http = http.iter().filter(|http| !http.or_any_port).map(|http| http.address);
+    let rpc = cluster.iter().filter(|cluster| !cluster.or_any_port).map(|cluster| cluster.rpc);
+    shards.chain([options.native]).chain(http).chain(rpc).any(|other| overlap(other, kafka))
+}
+
+/// A port for Kafka clients, once for each shard; `taken` is that of the others.
+fn bind_kafka(
+    setup: &Setup,
+    flag: &'static str,
+    kafka: Option<&KafkaSetup>,
+    taken: Option<SocketAddr>,
+) -> Result<Vec<BoundSocket>, ServeError> {
+    let Some(&KafkaSetup { address, or_any_port, .. }) = kafka else { return Ok(Vec::new()) };
+    let shards = usize::from(setup.options.shards);
+    // The kernel would let native clients and those of Kafka share a port, and give each listener a part of both.
+    let bound = if is_for_others(setup, address) || taken.is_some_and(|taken| overlap(taken, address)) {
+        Err(io::ErrorKind::AddrInUse.into())
+    } else {
+        BoundSocket::bind_shared(address, shards)
+    };
+    let bound = match bound {
+        Err(error) if or_any_port && error.kind() == io::ErrorKind::AddrInUse => {
+            let bound = BoundSocket::bind_shared(SocketAddr::new(address.ip(), 0), shards);
+            if let Some(bound) = bound.as_ref().ok().and_then(|bound| bound.first()) {
+                warn!(
+                    "port {} of {flag} is taken: Kafka clients connect to {}",
+                    address.port(),
+                    bound.address()
+                );
+            }
+            bound
+        }
+        bound => bound,
+    };
+    bound.map_err(|error| ServeError::bind_for(flag, address, error))
+}
+
+/// Where a shard listens for other nodes: the first where they look for it, the others where a firewall can expect them if
+/// that is the usual port, else anywhere on the same host.
+fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeError> {
+    let failed = |address| move |error| ServeError::bind_for("--rpc", address, error);
+    let any = SocketAddr::new(cluster.rpc.ip(), 0);
+    if number == 0 {
+        return match BoundSocket::bind_alone(cluster.rpc) {
+            Err(error) if cluster.or_any_port && error.kind() == io::ErrorKind::AddrInUse => {
+                BoundSocket::bind_alone(any).map_err(failed(any))
+            }
+            bound => bound.map_err(failed(cluster.rpc)),
+        };
+    }
+    // No firewall stands before a node that nobody has told where to listen.
+    if cluster.rpc.port() != RPC_PORT_DEFAULT || cluster.or_any_port {
+        return BoundSocket::bind_alone(any).map_err(failed(any));
+    }
+    let usual = SocketAddr::new(cluster.rpc.ip(), RPC_SHARDS_PORT + number);
+    match BoundSocket::bind_alone(usual) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+            let bound = BoundSocket::bind_alone(any).map_err(failed(any))?;
+            let port = bound.address().port();
+            warn!("port {} is taken: other nodes connect to port {port} for shard {number}", usual.port());
+            Ok(bound)
+        }
+        bound => bound.map_err(failed(usual)),
+    }
+}
+
+/// A shard's own port: the one it should have, or any if that is taken. Clients learn it from the shard map.
+fn bind_own(options: &ServeOptions, number: u16) -> io::Result<BoundSocket> {
+    let any = SocketAddr::new(options.native.ip(), 0);
+    let Some(port) = options.native_shards.and_then(|base| base.checked_add(number)) else {
+        return BoundSocket::bind(any);
+    };
+    match BoundSocket::bind(SocketAddr::new(options.native.ip(), port)) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => BoundSocket::bind(any),
+        bound => bound,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use ringmain_node::kafka::KafkaSettings;
+
+    use super::*;
+    use crate::serve::LoopbackPorts;
+
+    #[test]
+    fn listeners_overlap_at_one_port_of_one_address_or_of_all() {
+        let overlap = |first: &str, second: &str| {
+            let (first, second) = (first.parse().unwrap(), second.parse().unwrap());
+            assert_eq!(overlap(first, second), overlap(second, first), "{first} {second}");
+            overlap(first, second)
+        };
+        for (first, second) in [
+            ("127.0.0.1:5", "127.0.0.1:5"),
+            ("0.0.0.0:5", "127.0.0.1:5"),
+            ("[::]:5", "[::1]:5"),
+            ("[::]:5", "127.0.0.1:5"),
+        ] {
+            assert!(overlap(first, second), "{first} {second}");
+        }
+        for (first, second) in [
+            ("127.0.0.1:5", "127.0.0.1:6"),
+            ("127.0.0.1:5", "127.0.0.2:5"),
+            ("0.0.0.0:5", "[::1]:5"),
+            ("0.0.0.0:0", "0.0.0.0:0"),
+        ] {
+            assert!(!overlap(first, second), "{first} {second}");
+        }
+    }
+
+    #[test]
+    fn kafka_clients_share_no_port_with_native_ones() {
+        let reserved = LoopbackPorts::reserve(1).unwrap();
+        let native = reserved.addresses().next().unwrap();
+        let setup = Setup::new(ServeOptions { native, ..ServeOptions::small(PathBuf::new(), 2) });
+        let asked = setup.clone().with_kafka(native, KafkaSettings::default());
+        let error = bind(&asked).map(drop).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("cannot listen on {native}: ")), "{error}");
+        let yielding = setup.with_kafka_preferably(native, KafkaSettings::default());
+        let addresses = bind(&yielding).map(|ports| ports.addresses).unwrap();
+        assert_eq!(addresses.native, native);
+        assert!(addresses.kafka.is_some_and(|kafka| kafka.port() != native.port()), "{addresses:?}");
+    }
+
+    #[test]
+    fn http_leaves_a_port_to_the_shards_before_they_learn_where_it_is() {
+        let reserved = LoopbackPorts::reserve(1).unwrap();
+        let native = reserved.addresses().next().unwrap();
+        let setup = Setup::new(ServeOptions { native, ..ServeOptions::small(PathBuf::new(), 2) });
+        let ports = bind(&setup.with_http_preferably(native)).unwrap();
+        assert_ne!(ports.http.unwrap().address().port(), native.port());
+    }
+}

@@ -1,0 +1,247 @@
+//! The threads of a node's shards, as the main thread sees them.
+
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use ringmain_access::login::Logins;
+use ringmain_access::seats::Seats;
+use ringmain_access::wrong_port::ClientPorts;
+use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::surroundings::EncryptionTold;
+use ringmain_node::host::{HostConfig, ShardHost, StartHistory};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::peer::Links;
+use ringmain_node::traces::Outlet;
+use ringmain_shard::background::{Background, BackgroundConfig};
+use ringmain_shard::effect::StopReason;
+use ringmain_shard::mailbox::Mailbox;
+use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
+use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
+use ringmain_tls::Standing;
+use ringmain_wire::ids::TimestampMs;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use super::descriptors::FileShare;
+use super::driver::Choice;
+use super::membership::Among;
+use super::{Driver, ServeError};
+
+/// Everything that one shard's thread is given.
+pub(super) struct Shard {
+    pub(super) host: HostConfig,
+    pub(super) kafka: KafkaSettings,
+    /// Where clients belong that come to the wrong port.
+    pub(super) client_ports: ClientPorts,
+    pub(super) groups: GroupSettings,
+    pub(super) transaction_timeout_max: Duration,
+    /// With other nodes, if it listens for any.
+    pub(super) links: Option<Links>,
+    pub(super) among: Among,
+    /// Where logs of former starts end.
+    pub(super) history: StartHistory,
+    pub(super) data_directory: OwnedFd,
+    /// How it encrypts, if it does.
+    pub(super) encryption: Option<TlsConfig>,
+    /// How its clients log in.
+    pub(super) logins: Logins,
+    /// How that for TLS stands, if there is one.
+    pub(super) certificate: Option<Standing>,
+    /// Room is kept there.
+    pub(super) keeps_room: bool,
+    pub(super) hot_share: Option<u8>,
+    /// The same, from the root of the filesystem.
+    pub(super) data_path: PathBuf,
+    pub(super) driver: Choice,
+    pub(super) direct_io: bool,
+    pub(super) files: FileShare,
+    /// Where all shards count their clients.
+    pub(super) seats: Arc<Seats>,
+    /// Where its spans go, if it makes any.
+    pub(super) traces: Option<Outlet>,
+    /// When the broker wrote last before this start.
+    pub(super) last_seen: Option<TimestampMs>,
+    pub(super) core: Option<usize>,
+    pub(super) spin: Duration,
+    pub(super) sockets: Sockets,
+    pub(super) mailbox: Mailbox<Mail>,
+    pub(super) doorbell: Doorbell,
+    pub(super) rendezvous: Arc<Rendezvous>,
+}
+
+/// What becomes of a shard.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ShardEvent {
+    /// It serves.
+    Listening,
+    /// Its thread has ended.
+    Ended(usize),
+}
+
+type Outcome = Result<Ended, RunError<std::convert::Infallible>>;
+
+/// The threads.
+pub(super) struct Shards {
+    threads: Vec<Option<JoinHandle<Outcome>>>,
+    doorbells: Vec<Doorbell>,
+    events: UnboundedReceiver<ShardEvent>,
+}
+
+impl Shards {
+    pub(super) fn spawn(shards: Vec<Shard>) -> Result<Self, ServeError> {
+        let (sender, events) = unbounded_channel();
+        let doorbells = shards.iter().map(|shard| shard.doorbell.clone()).collect();
+        let spawn = |(number, shard): (usize, Shard)| {
+            let events = sender.clone();
+            let thread = Builder::new().name(format!("shard-{number}")).spawn(move || {
+                // Dropped last, also by a panic: the main thread hears of every end.
+                let end = TellEnd { number, events };
+                run_shard(shard, &end.events)
+            });
+            Ok(Some(thread.map_err(ServeError::Runtime)?))
+        };
+        let threads = shards.into_iter().enumerate().map(spawn).collect::<Result<_, ServeError>>()?;
+        Ok(Self { threads, doorbells, events })
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.threads.len()
+    }
+
+    pub(super) async fn next_event(&mut self) -> ShardEvent {
+        // The channel closes only after every thread has told its end, and nobody asks after that.
+        self.events.recv().await.expect("a shard ends only once")
+    }
+
+    pub(super) fn request_shutdown(&self) {
+        self.doorbells.iter().for_each(Doorbell::request_shutdown);
+    }
+
+    /// Whether a shard that ended did so as asked.
+    pub(super) fn check_ended(&mut self, shard: usize) -> Result<(), ServeError> {
+        match self.join(shard) {
+            Some(Ok(Ended { reason: StopReason::Shutdown, counters })) => {
+                tracing::debug!(shard, ?counters, "shard stopped");
+                Ok(())
+            }
+            Some(Ok(Ended { reason: StopReason::StorageFailed { message }, .. })) => {
+                Err(ServeError::Storage(message))
+            }
+            Some(Err(RunError::Ring(error))) => Err(ServeError::Ring(error)),
+            Some(Err(RunError::Host(never))) => match never {},
+            None => Err(ServeError::ShardPanicked(shard)),
+        }
+    }
+
+    /// Why a shard ended before it served. The first that failed knows more than those that ended because of it.
+    pub(super) fn why_ended(&mut self, shard: usize) -> ServeError {
+        let mut reason = self.check_ended(shard).err().unwrap_or(ServeError::ShardPanicked(shard));
+        for other in 0..self.threads.len() {
+            if reason.is_because_of_another_shard()
+                && let Err(error) = self.check_ended(other)
+            {
+                reason = error;
+            }
+        }
+        reason
+    }
+
+    fn join(&mut self, shard: usize) -> Option<Outcome> {
+        self.threads[shard].take()?.join().ok()
+    }
+}
+
+struct TellEnd {
+    number: usize,
+    events: UnboundedSender<ShardEvent>,
+}
+
+impl Drop for TellEnd {
+    fn drop(&mut self) {
+        // Nobody listens any more when the process is ending anyway.
+        let _ = self.events.send(ShardEvent::Ended(self.number));
+    }
+}
+
+fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
+    let Shard {
+        host,
+        kafka,
+        client_ports,
+        groups,
+        transaction_timeout_max,
+        links,
+        among,
+        history,
+        data_directory,
+        encryption,
+        logins,
+        certificate,
+        keeps_room,
+        hot_share,
+        data_path,
+        driver,
+        direct_io,
+        files: FileShare { connections_max, segment_files_max },
+        seats,
+        traces,
+        last_seen,
+        core,
+        spin,
+        sockets,
+        mailbox,
+        doorbell,
+        rendezvous,
+    } = shard;
+    let name = format!("upkeep-{}", host.identity.shard);
+    let on_ring = driver.driver == Driver::Uring;
+    let background = BackgroundConfig { data_directory: data_path, direct_io, is_idle: true, on_ring, name };
+    let background = Some(Background::new(background, doorbell.clone()));
+    let config = RingConfig {
+        driver: driver.driver,
+        core,
+        spin,
+        background,
+        connections_max,
+        ..RingConfig::of(data_directory, direct_io)
+    };
+    let parts = ShardParts { config, sockets, mailbox, doorbell, rendezvous };
+    let listening = || {
+        let _ = events.send(ShardEvent::Listening);
+    };
+    let handshakes = encryption.as_ref().map(|config| config.counters.clone());
+    let told = certificate.zip(handshakes);
+    let memory = Arc::new(TlsMemory::default());
+    let told = told.map(|(certificate, handshakes)| {
+        let memory = Arc::clone(&memory);
+        EncryptionTold { certificate, handshakes, memory }
+    });
+    let make = || {
+        let mut host = ShardHost::new(host).with_kafka(kafka).with_logins(logins);
+        host.set_segment_files_max(segment_files_max);
+        host.set_client_ports(client_ports);
+        host.set_seats(seats, connections_max);
+        host.set_driver(driver.runs_on());
+        host.set_encryption(told);
+        if let Some(percent) = hot_share {
+            host.set_hot_share(percent);
+        }
+        host.set_traces(traces);
+        if keeps_room {
+            host.set_room_kept();
+        }
+        last_seen.into_iter().for_each(|time| host.set_last_seen(time));
+        host.set_group_settings(groups);
+        host.transactions.timeout_max = transaction_timeout_max;
+        Ok(among.link(host, links, history))
+    };
+    match encryption {
+        Some(config) => {
+            run(parts, || make().map(|host| TlsHost::new(host, config).telling(memory)), listening)
+        }
+        None => run(parts, make, listening),
+    }
+}

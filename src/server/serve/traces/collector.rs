@@ -1,0 +1,136 @@
+//! Requests to a collector, over one connection that is kept.
+
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use bytes::Bytes;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::{CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use ringmain_node::traces::otlp;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsConnector;
+
+use super::TraceSettings;
+
+/// For a request and its answer, connecting included.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// A collector that asks for more patience gets so much.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
+
+/// Why a request was not taken.
+#[derive(Debug)]
+pub(super) struct Failure {
+    /// For the log: nothing of the path, the headers or the answer's body, in which a login may stand.
+    pub(super) words: String,
+    /// How long to wait at least before it is sent again; none where that is of no use.
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl Failure {
+    fn passing(error: impl ToString) -> Self {
+        Self { words: error.to_string(), retry_after: Some(Duration::ZERO) }
+    }
+}
+
+/// A connection; dropped, it is closed.
+struct Connection {
+    requests: SendRequest<Body>,
+    _carrier: JoinSet<hyper::Result<()>>,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+pub(super) struct Collector {
+    settings: TraceSettings,
+    connection: Option<Connection>,
+}
+
+impl Collector {
+    pub(super) const fn new(settings: TraceSettings) -> Self {
+        Self { settings, connection: None }
+    }
+
+    pub(super) fn origin(&self) -> String {
+        self.settings.origin()
+    }
+
+    /// Sends spans. Gives how many of them were rejected.
+    pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
+        let silent = || Failure::passing(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
+        let (connection, answer) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body))
+            .await
+            .unwrap_or_else(|_| Err(silent()))?;
+        // The spans are taken, whatever becomes of the rest of the answer.
+        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, to_bytes(answer, ANSWER_BYTES_MAX)).await
+        else {
+            return Ok(0);
+        };
+        self.connection = Some(connection);
+        Ok(otlp::rejected(&answer))
+    }
+
+    /// Up to a status that says that they are taken.
+    async fn exchange(&mut self, body: Bytes) -> Result<(Connection, Body), Failure> {
+        let mut connection = match self.connection.take().filter(|kept| !kept.requests.is_closed()) {
+            Some(kept) => kept,
+            None => self.connect().await?,
+        };
+        let mut request = Request::post(self.settings.path.as_str())
+            .header(HOST, self.settings.authority.as_str())
+            .header(USER_AGENT, concat!("ringmain/", env!("CARGO_PKG_VERSION")))
+            .header(CONTENT_TYPE, "application/json")
+            .body(Body::from(body))
+            .expect("path and host are parts of a URL");
+        request.headers_mut().extend(self.settings.headers.clone());
+        connection.requests.ready().await.map_err(Failure::passing)?;
+        let (head, answer) =
+            connection.requests.send_request(request).await.map_err(Failure::passing)?.into_parts();
+        if !head.status.is_success() {
+            let asked = head.headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+            return Err(refusal(head.status, Duration::from_secs(asked.unwrap_or(0))));
+        }
+        Ok((connection, Body::new(answer)))
+    }
+
+    async fn connect(&self) -> Result<Connection, Failure> {
+        let host = self.settings.host();
+        let plain = TcpStream::connect((host, self.settings.port())).await.map_err(Failure::passing)?;
+        plain.set_nodelay(true).map_err(Failure::passing)?;
+        let stream: Box<dyn Stream> = match &self.settings.tls {
+            None => Box::new(plain),
+            Some(tls) => {
+                let name = ServerName::try_from(host.to_owned()).map_err(Failure::passing)?;
+                let encrypted = TlsConnector::from(tls.rustls().clone()).connect(name, plain).await;
+                Box::new(
+                    encrypted.map_err(|error| Failure::passing(format!("TLS: {error}; see --traces-ca")))?,
+                )
+            }
+        };
+        let (requests, carried) = handshake(TokioIo::new(stream)).await.map_err(Failure::passing)?;
+        let mut carrier = JoinSet::new();
+        carrier.spawn(carried);
+        Ok(Connection { requests, _carrier: carrier })
+    }
+}
+
+/// OTLP names the four answers after which a request may be sent again.
+fn refusal(status: StatusCode, asked: Duration) -> Failure {
+    let advice = match status.as_u16() {
+        401 | 403 => "; --traces-headers-file gives it a login",
+        404 | 405 | 415 => "; --traces takes the address for OTLP over HTTP, mostly port 4318",
+        _ => "",
+    };
+    let may_pass = matches!(status.as_u16(), 429 | 502 | 503 | 504);
+    Failure {
+        words: format!("it answers {status}{advice}"),
+        retry_after: may_pass.then(|| asked.min(RETRY_AFTER_MAX)),
+    }
+}

@@ -1,0 +1,177 @@
+//! The thread that takes the spans of all shards out of their queue, and sends them to a collector.
+
+mod collector;
+mod settings;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_wire::ids::NodeId;
+use rustix::time::{ClockId, clock_gettime};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use self::collector::{Collector, Failure};
+pub use self::settings::TraceSettings;
+use ringmain_node::traces::otlp::Encoder;
+use ringmain_node::traces::{ExportCounts, Outlet, Span};
+
+/// How often the queue is emptied.
+const EXPORTED_EVERY: Duration = Duration::from_millis(500);
+/// The queue has room for what shards may make in so many seconds.
+const QUEUED_SECONDS: usize = 4;
+/// Spans of one request.
+const SPANS_MAX: usize = 512;
+/// Waits before spans are sent again; then they are dropped.
+const RETRIES_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
+/// How long a node that stops goes on sending.
+const LAST_SPANS_WITHIN: Duration = Duration::from_millis(500);
+/// A collector that comes and goes is not told of more often.
+const TOLD_EVERY: Duration = Duration::from_secs(300);
+
+/// The thread, as the node sees it. Dropped, it sends what is left, if that is quickly done, and ends.
+#[derive(Debug)]
+pub(super) struct Exporter {
+    outlet: Outlet,
+    stopping: watch::Sender<bool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// What runs on it.
+struct Export {
+    queue: Receiver<Span>,
+    encoder: Encoder,
+    collector: Collector,
+    counts: Arc<ExportCounts>,
+    stopping: watch::Receiver<bool>,
+    /// When the log was last told of a failure, and whether it has been told of a success since.
+    told: Option<(Instant, bool)>,
+}
+
+impl Exporter {
+    /// Starts it; the first span connects to the collector.
+    pub(super) fn start(
+        settings: &TraceSettings,
+        (cluster, node): ([u8; 16], NodeId),
+        shards: u16,
+        seed: u64,
+    ) -> io::Result<Self> {
+        let spans_per_second = settings.spans_per_second;
+        let (queue, taken) = sync_channel(QUEUED_SECONDS * spans_per_second as usize * usize::from(shards));
+        let outlet = Outlet { queue, counts: Arc::default(), spans_per_second };
+        let (stopping, mut is_stopping) = watch::channel(false);
+        let export = Export {
+            queue: taken,
+            encoder: Encoder::new(&uuid::Uuid::from_bytes(cluster).to_string(), node, seed),
+            collector: Collector::new(settings.clone()),
+            counts: Arc::clone(&outlet.counts),
+            stopping: is_stopping.clone(),
+            told: None,
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let run = move || {
+            let too_late = async {
+                drop(is_stopping.wait_for(|&is_stopping| is_stopping).await);
+                sleep(LAST_SPANS_WITHIN).await;
+            };
+            runtime.block_on(async {
+                tokio::select! {
+                    () = export.run() => {}
+                    () = too_late => {}
+                }
+            });
+            // The name of the collector may still be looked up.
+            runtime.shutdown_background();
+        };
+        let thread = Builder::new().name("traces".to_owned()).spawn(run)?;
+        Ok(Self { outlet, stopping, thread: Some(thread) })
+    }
+
+    /// For a shard.
+    pub(super) fn outlet(&self) -> Outlet {
+        self.outlet.clone()
+    }
+}
+
+impl Drop for Exporter {
+    fn drop(&mut self) {
+        self.stopping.send_replace(true);
+        // A panic was printed when it happened.
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}
+
+impl Export {
+    async fn run(mut self) {
+        let mut goes_on = true;
+        while goes_on {
+            goes_on = self.pause(EXPORTED_EVERY).await;
+            let mut is_full = true;
+            while is_full {
+                let spans: Vec<Span> = self.queue.try_iter().take(SPANS_MAX).collect();
+                is_full = spans.len() == SPANS_MAX;
+                if !spans.is_empty() {
+                    self.export(&spans).await;
+                }
+            }
+        }
+    }
+
+    /// Waits, unless the node stops. Whether it goes on.
+    async fn pause(&mut self, time: Duration) -> bool {
+        timeout(time, self.stopping.wait_for(|&is_stopping| is_stopping)).await.is_err()
+    }
+
+    async fn export(&mut self, spans: &[Span]) {
+        let (body, count) = (Bytes::from(self.encoder.encode(spans, zero_nanos())), spans.len() as u64);
+        let mut outcome = self.collector.send(body.clone()).await;
+        for wait in RETRIES_AFTER {
+            let Err(Failure { retry_after: Some(asked), .. }) = outcome else { break };
+            if !self.pause(wait.max(asked)).await {
+                break;
+            }
+            outcome = self.collector.send(body.clone()).await;
+        }
+        let (failed, problem) = match outcome {
+            Ok(0) => (0, None),
+            Ok(rejected) => (rejected.min(count), Some(format!("it has rejected {rejected} of {count}"))),
+            Err(failure) => (count, Some(failure.words)),
+        };
+        self.counts.add(count - failed, failed);
+        self.tell(problem);
+    }
+
+    /// One line when spans begin to be lost, and one when that is over.
+    fn tell(&mut self, problem: Option<String>) {
+        let collector = self.collector.origin();
+        match (problem, &mut self.told) {
+            (None, Some((_, is_over @ false))) => {
+                *is_over = true;
+                info!("the collector at {collector} takes spans again");
+            }
+            (Some(problem), told)
+                if told.is_none_or(|(at, is_over)| is_over && at.elapsed() >= TOLD_EVERY) =>
+            {
+                *told = Some((Instant::now(), false));
+                warn!(
+                    "spans are dropped until the collector at {collector} takes them, records are not affected: {problem}"
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The time since 1970 at which the clock of the shards stood at 0, by the wall clock as it is set now.
+fn zero_nanos() -> u64 {
+    let nanos = |clock| {
+        let time = clock_gettime(clock);
+        i128::from(time.tv_sec) * 1_000_000_000 + i128::from(time.tv_nsec)
+    };
+    u64::try_from(nanos(ClockId::Realtime) - nanos(ClockId::Monotonic)).unwrap_or(0)
+}

@@ -1,0 +1,178 @@
+//! Where a broker sends its spans, and with which login.
+
+use std::fmt;
+use std::fs::File;
+use std::io::Read;
+use std::net::IpAddr;
+use std::path::Path;
+
+use hyper::Uri;
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::http::uri::Authority;
+use ringmain_client::Tls;
+
+/// Where collectors take spans, unless the URL has a path.
+const PATH: &str = "/v1/traces";
+const HEADERS_BYTES_MAX: u64 = 16 * 1024;
+/// These say what a request is and where it ends.
+const OWN_HEADERS: [&str; 5] =
+    ["content-type", "content-length", "content-encoding", "transfer-encoding", "connection"];
+
+/// A collector that takes OTLP over HTTP. Errors and `Debug` repeat nothing in which a login may stand.
+#[derive(Clone)]
+pub struct TraceSettings {
+    pub(super) authority: Authority,
+    /// With the query.
+    pub(super) path: String,
+    pub(super) tls: Option<Tls>,
+    pub(super) headers: HeaderMap,
+    pub(super) spans_per_second: u32,
+}
+
+impl TraceSettings {
+    /// Spans that each shard makes in a second at most, unless it is told otherwise.
+    pub const RATE_DEFAULT: u32 = 1_000;
+    /// What it can be told. A record takes two.
+    pub const RATES: std::ops::RangeInclusive<u32> = 2..=10_000;
+
+    /// The collector at `url`, as in `http://127.0.0.1:4318`. With `https` its certificate has to be of the authorities in the PEM file
+    /// `authorities`, or without one, of those that the host trusts.
+    ///
+    /// # Errors
+    /// What is wrong with the URL or the authorities.
+    pub fn new(url: &str, authorities: Option<&Path>) -> Result<Self, String> {
+        let (is_encrypted, authority, path) = Self::split(url)?;
+        let tls = match (is_encrypted, authorities) {
+            (false, None) => None,
+            (false, Some(_)) => {
+                return Err("authorities are given, but the URL does not begin with https://".to_owned());
+            }
+            (true, Some(file)) => Some(Tls::trusting_file(file)),
+            (true, None) => Some(Tls::trusting_host()),
+        };
+        let tls = tls.transpose().map_err(|error| error.to_string())?;
+        Ok(Self { authority, path, tls, headers: HeaderMap::new(), spans_per_second: Self::RATE_DEFAULT })
+    }
+
+    /// Whether a URL asks for TLS, its host and port, and the path for spans.
+    pub fn split(url: &str) -> Result<(bool, Authority, String), String> {
+        let expected = || "expected a URL, as in http://127.0.0.1:4318".to_owned();
+        let url: Uri = url.parse().map_err(|_| expected())?;
+        let scheme = url.scheme_str().filter(|scheme| ["http", "https"].contains(scheme));
+        let (scheme, authority) = scheme.zip(url.authority()).ok_or_else(expected)?;
+        if authority.as_str().contains('@') {
+            return Err("expected a URL without a login, which belongs into --traces-headers-file".to_owned());
+        }
+        let has_port = authority.as_str() != authority.host();
+        if authority.host().is_empty() || (has_port && authority.port_u16().is_none_or(|port| port == 0)) {
+            return Err(expected());
+        }
+        let path = if url.path() == "/" { PATH } else { url.path() };
+        let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Ok((scheme == "https", authority.clone(), format!("{path}{query}")))
+    }
+
+    /// The same; every request has the headers that this file holds now, one a line, as in `Authorization: Bearer …`.
+    ///
+    /// # Errors
+    /// When it cannot be read, or which line is wrong.
+    pub fn with_headers_file(self, file: &Path) -> Result<Self, String> {
+        let mut text = String::new();
+        File::open(file)
+            .and_then(|file| file.take(HEADERS_BYTES_MAX + 1).read_to_string(&mut text))
+            .map_err(|error| format!("the file cannot be read: {error}"))?;
+        if text.len() as u64 > HEADERS_BYTES_MAX {
+            return Err(format!("the file has more than {HEADERS_BYTES_MAX} bytes"));
+        }
+        Ok(Self { headers: parse_headers(&text)?, ..self })
+    }
+
+    /// The same; each shard makes no more than so many spans a second.
+    ///
+    /// # Errors
+    /// When that is not among [`RATES`](Self::RATES).
+    pub fn with_rate(self, spans_per_second: u32) -> Result<Self, String> {
+        Ok(Self { spans_per_second: Self::check_rate(spans_per_second)?, ..self })
+    }
+
+    pub fn check_rate(rate: u32) -> Result<u32, String> {
+        let wrong = || format!("expected a number from {} to {}", Self::RATES.start(), Self::RATES.end());
+        Self::RATES.contains(&rate).then_some(rate).ok_or_else(wrong)
+    }
+
+    /// Whether headers leave this host unencrypted.
+    pub fn shows_headers(&self) -> bool {
+        let is_here =
+            self.host() == "localhost" || self.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        !self.headers.is_empty() && self.tls.is_none() && !is_here
+    }
+
+    /// The URL without its path.
+    pub fn origin(&self) -> String {
+        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.authority)
+    }
+
+    pub(super) fn host(&self) -> &str {
+        self.authority.host().trim_matches(['[', ']'])
+    }
+
+    pub(super) fn port(&self) -> u16 {
+        self.authority.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 })
+    }
+}
+
+impl fmt::Debug for TraceSettings {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("TraceSettings").field("collector", &self.origin()).finish_non_exhaustive()
+    }
+}
+
+fn parse_headers(text: &str) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    let lines = (1..).zip(text.lines().map(str::trim));
+    for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+        let header = line.split_once(':').and_then(|(name, value)| {
+            Some((HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?))
+        });
+        let (name, value) =
+            header.ok_or_else(|| format!("line {number}: expected a header, as in Name: value"))?;
+        if OWN_HEADERS.contains(&name.as_str()) {
+            return Err(format!("line {number}: the broker decides on {name} itself; leave it out"));
+        }
+        headers.append(name, value);
+    }
+    Ok(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_without_a_path_gets_that_of_spans() {
+        let of = |url| {
+            let settings = TraceSettings::new(url, None)?;
+            Ok::<_, String>(format!("{} {} {}", settings.host(), settings.port(), settings.path))
+        };
+        assert_eq!(of("http://127.0.0.1:4318").unwrap(), "127.0.0.1 4318 /v1/traces");
+        assert_eq!(of("http://[::1]/otlp/v1/traces?a=b").unwrap(), "::1 80 /otlp/v1/traces?a=b");
+        for wrong in
+            ["127.0.0.1:4318", "grpc://a:4317", "http://a:99999", "http://:1", "http://ann:hunter2@a"]
+        {
+            assert!(of(wrong).is_err_and(|problem| !problem.contains("hunter2")), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn headers_are_never_repeated() {
+        let headers = parse_headers("# login\r\n\nAuthorization: Bearer hunter2:x \r\n").unwrap();
+        assert_eq!(headers["authorization"], "Bearer hunter2:x");
+        let settings = TraceSettings { headers, ..TraceSettings::new("http://a/hunter2", None).unwrap() };
+        assert!(settings.shows_headers() && !format!("{settings:?}").contains("hunter2"));
+        assert_eq!(
+            parse_headers("a: b\nBearer hunter2").unwrap_err(),
+            "line 2: expected a header, as in Name: value"
+        );
+        assert!(parse_headers("Content-Length: 1").is_err());
+    }
+}

@@ -1,0 +1,54 @@
+//! Numbers of things in messages: one is told in the singular.
+
+use core::fmt::Display;
+
+/// So many things, whose name takes an s where they are several.
+pub fn counted<N: Copy + Display + PartialEq + From<u8>>(count: N, name: &str) -> String {
+    format!("{count} {name}{}", agreeing(count, "", "s"))
+}
+
+/// The form of a word that goes with so many things.
+pub fn agreeing<N: Copy + PartialEq + From<u8>>(
+    count: N,
+    one: &'static str,
+    several: &'static str,
+) -> &'static str {
+    if count == N::from(1_u8) { one } else { several }
+}
+
+/// A whole number with commas between its thousands.
+pub fn grouped(number: impl Into<u128>) -> String {
+    let digits = number.into().to_string();
+    let mut text = String::new();
+    for (place, digit) in digits.chars().enumerate() {
+        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Bytes with the largest binary unit of which there is at least one, to a tenth.
+pub fn size(bytes: u64) -> String {
+    let units = [("TiB", 40_u32), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|&(_, bits)| bytes >> bits > 0) {
+        None => format!("{bytes} B"),
+        Some((unit, bits)) => {
+            let tenths = (u128::from(bytes) * 10) >> bits;
+            format!("{}.{} {unit}", tenths / 10, tenths % 10)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_thing_is_told_in_the_singular() {
+        let told = [0_u64, 1, 2].map(|count| counted(count, "partition"));
+        assert_eq!(told, ["0 partitions", "1 partition", "2 partitions"]);
+        assert_eq!([0, 1, 2].map(|count: usize| agreeing(count, "is", "are")), ["are", "is", "are"]);
+    }
+}
