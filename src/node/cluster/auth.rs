@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::founding::named;
 use crate::host::ShardHost;
+use crate::host::components::{AccessControl, ShardState};
 use crate::host::connection::Phase;
 use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
@@ -43,22 +44,17 @@ impl ShardHost {
 
     /// Enforces the recorded login mode from the start, before any client connects.
     pub(crate) fn begin_auth(&mut self) {
-        if self.login_desk.logins.is_bypassed && self.identity.shard == ShardId(0) {
-            warn!(target: "ringmain::audit", "{}", bypass_warning(self.identity.node));
+        if self.access.login_desk.logins.is_bypassed && self.state.identity.shard == ShardId(0) {
+            warn!(target: "ringmain::audit", "{}", bypass_warning(self.state.identity.node));
         }
         self.enforce_logins(self.demand_of_cluster(), &mut Effects::new());
     }
 
-    /// Whether the changes that clients make go to the audit log.
-    pub(crate) fn audits_changes(&self) -> bool {
-        self.login_desk.logins.demand != Demand::Off || self.login_desk.logins.is_bypassed
-    }
-
     /// Reports this node's setting to a peer that was just connected. It arrives ahead of any lease that this node grants.
     pub(super) fn report_auth_mode(&mut self, peer: Peer) {
-        let Logins { configured, is_bypassed, .. } = self.login_desk.logins;
-        if let Some(links) = &mut self.links
-            && (peer.shard, self.identity.shard) == (ShardId(0), ShardId(0))
+        let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
+        if let Some(links) = &mut self.state.links
+            && (peer.shard, self.state.identity.shard) == (ShardId(0), ShardId(0))
             && links.version(peer.node) >= SAFEGUARDS_VERSION
         {
             // The connection is new and has room. If it is lost, the next one carries the report.
@@ -74,7 +70,8 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let (Some(cluster), Ok(mode)) = (&mut self.cluster, frame::decode::<AuthMode>(frame.body)) else {
+        let (Some(cluster), Ok(mode)) = (&mut self.state.cluster, frame::decode::<AuthMode>(frame.body))
+        else {
             return;
         };
         if cluster.peer_modes.0.insert(from.node, mode) != Some(mode) && mode.is_bypassed {
@@ -85,51 +82,53 @@ impl ShardHost {
 
     /// On shard 0: follows the cluster's login mode, and as the controller records the members' settings.
     pub(super) fn poll_auth(&mut self, effects: &mut Effects<Mail>) {
-        if let (Some(cluster), Some(links)) = (&mut self.cluster, &self.links) {
+        if let (Some(cluster), Some(links)) = (&mut self.state.cluster, &self.state.links) {
             cluster.peer_modes.0.retain(|node, _| links.others().any(|other| other == *node));
         }
         self.enforce_logins(self.demand_of_cluster(), effects);
-        let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.is_changing) else { return };
-        if !self.is_controller() || self.metadata_level() < Level::SAFEGUARDS {
+        let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.is_changing) else {
+            return;
+        };
+        if !self.state.is_controller() || self.state.metadata_level() < Level::SAFEGUARDS {
             return;
         }
         // A node that is started for a repair changes nothing, whatever its --auth.
         let reported = |node: NodeId| {
-            let Logins { configured, is_bypassed, .. } = self.login_desk.logins;
-            if node == self.identity.node {
+            let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
+            if node == self.state.identity.node {
                 return (!is_bypassed).then_some(configured);
             }
             cluster.peer_modes.0.get(&node).filter(|mode| !mode.is_bypassed).copied().map(demand_of)
         };
-        let members: Vec<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
-        let updated = self.catalog.auth().updated(&members, reported);
-        if updated != *self.catalog.auth() {
-            self.log_unasked(&updated.change());
+        let members: Vec<NodeId> = self.state.catalog.members().iter().map(|member| member.node).collect();
+        let updated = self.state.catalog.auth().updated(&members, reported);
+        if updated != *self.state.catalog.auth() {
+            self.state.log_unasked(&updated.change());
         }
     }
 
     /// The login mode that this node has to enforce.
     fn demand_of_cluster(&self) -> Demand {
-        let Logins { configured, is_bypassed, .. } = self.login_desk.logins;
+        let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
         if is_bypassed {
             return Demand::Off;
         }
-        let reported = self.cluster.iter().flat_map(|cluster| cluster.peer_modes.0.values().copied());
-        reported.map(demand_of).fold(configured.max(self.catalog.auth().demand()), Demand::max)
+        let reported = self.state.cluster.iter().flat_map(|cluster| cluster.peer_modes.0.values().copied());
+        reported.map(demand_of).fold(configured.max(self.state.catalog.auth().demand()), Demand::max)
     }
 
     /// Puts a login mode in force on this shard, and closes the connections that it would not have admitted as they are.
     pub(super) fn enforce_logins(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
-        self.guard_peer_port(demand, effects);
-        let logins = &mut self.login_desk.logins;
+        self.state.guard_peer_port(demand, effects);
+        let logins = &mut self.access.login_desk.logins;
         let before = core::mem::replace(&mut logins.demand, demand);
-        if let Some(voucher) = logins.voucher.as_ref().filter(|_| self.identity.shard == ShardId(0)) {
+        if let Some(voucher) = logins.voucher.as_ref().filter(|_| self.state.identity.shard == ShardId(0)) {
             voucher.set_demand(demand);
         }
         if before == demand {
             return;
         }
-        if self.identity.shard == ShardId(0) {
+        if self.state.identity.shard == ShardId(0) {
             let (mode, own) = (demand.name(), logins.configured.name());
             if demand > logins.configured {
                 warn!(target: "ringmain::audit", "this node enforces --auth {mode}, as its cluster does, although it was started with --auth {own}");
@@ -139,17 +138,47 @@ impl ShardHost {
         }
         // A certificate names its user only when a connection is accepted.
         let reads_certificates = before == Demand::Off && logins.certificates.is_some();
-        for (&id, connection) in &mut self.connections {
+        for (&id, connection) in &mut self.clients.connections {
             let client = connection.client();
             let is_anonymous = client.user.is_none() && !client.is_node_itself;
             let needs_user = demand == Demand::Required || reads_certificates && client.is_encrypted();
             if is_anonymous && needs_user && connection.phase() != Phase::LoggingIn {
                 connection.abort(effects);
-                self.touched.push(id);
+                self.clients.touched.push(id);
             }
         }
     }
 
+    /// On shard 0: what `cluster health` reports about logins.
+    pub(super) fn auth_problems(&self) -> Vec<String> {
+        let here = self.access.login_desk.logins.is_bypassed.then_some(self.state.identity.node);
+        let elsewhere = self.state.cluster.iter().flat_map(|cluster| {
+            let modes = cluster.peer_modes.0.iter();
+            modes
+                .filter(|(node, mode)| mode.is_bypassed && cluster.replicas.is_heard(**node))
+                .map(|(&node, _)| node)
+        });
+        let mut problems: Vec<String> = here.into_iter().chain(elsewhere).map(bypass_warning).collect();
+        let strictest: Vec<NodeId> = self.state.catalog.auth().strictest().collect();
+        if !strictest.is_empty() && !strictest.iter().any(|&node| self.state.catalog.is_member(node)) {
+            let mode = self.state.catalog.auth().demand().name();
+            problems.push(format!(
+                "the cluster enforces --auth {mode} only because of {}, which it no longer has: restart its nodes with --auth {mode}",
+                named(&strictest)
+            ));
+        }
+        problems
+    }
+}
+
+impl AccessControl {
+    /// Whether the changes that clients make go to the audit log.
+    pub(crate) fn audits_changes(&self) -> bool {
+        self.login_desk.logins.demand != Demand::Off || self.login_desk.logins.is_bypassed
+    }
+}
+
+impl ShardState {
     /// A peer needs no login, so where logins are required it has to show a certificate, whatever this node's own flags say.
     pub(super) fn guard_peer_port(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.links
@@ -157,26 +186,5 @@ impl ShardHost {
         {
             links.refuse_plain_peers(effects);
         }
-    }
-
-    /// On shard 0: what `cluster health` reports about logins.
-    pub(super) fn auth_problems(&self) -> Vec<String> {
-        let here = self.login_desk.logins.is_bypassed.then_some(self.identity.node);
-        let elsewhere = self.cluster.iter().flat_map(|cluster| {
-            let modes = cluster.peer_modes.0.iter();
-            modes
-                .filter(|(node, mode)| mode.is_bypassed && cluster.replicas.is_heard(**node))
-                .map(|(&node, _)| node)
-        });
-        let mut problems: Vec<String> = here.into_iter().chain(elsewhere).map(bypass_warning).collect();
-        let strictest: Vec<NodeId> = self.catalog.auth().strictest().collect();
-        if !strictest.is_empty() && !strictest.iter().any(|&node| self.catalog.is_member(node)) {
-            let mode = self.catalog.auth().demand().name();
-            problems.push(format!(
-                "the cluster enforces --auth {mode} only because of {}, which it no longer has: restart its nodes with --auth {mode}",
-                named(&strictest)
-            ));
-        }
-        problems
     }
 }

@@ -14,6 +14,7 @@ use tracing::warn;
 use super::Cluster;
 use super::founding::named;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
 /// Partitions in one frame.
@@ -53,6 +54,77 @@ impl Cluster {
 }
 
 impl ShardHost {
+    /// Where Kafka clients are told to connect to a node, this one too; `None` as far as that is not known.
+    fn told_kafka_address(&self, node: NodeId) -> Option<(&str, u16)> {
+        // Where there are both, people know the one without TLS.
+        [Listener::Kafka, Listener::KafkaTls].into_iter().find_map(|listener| {
+            if node != self.state.identity.node {
+                return self.state.last_kafka_address(node, listener);
+            }
+            let (host, port) = self.kafka.told_at(listener);
+            host.filter(|_| port > 0).map(|host| (host, port))
+        })
+    }
+
+    /// The same, as people write it; empty where it is not known.
+    pub(super) fn written_kafka_address(&self, node: NodeId) -> String {
+        self.told_kafka_address(node).map(|(host, port)| written(host, port)).unwrap_or_default()
+    }
+
+    /// Nodes that send Kafka clients to one address, where only one of them answers: the first of them, and all in words.
+    pub(super) fn shared_kafka_addresses(&self) -> Vec<(NodeId, String)> {
+        let Some(links) = &self.state.links else { return Vec::new() };
+        // What others have said before they were gone may no longer be so.
+        let others = links.status().filter(|status| status.connected > 0).map(|status| status.node);
+        let mut sharing: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
+        for node in others.chain([self.state.identity.node]) {
+            let Some((host, port)) = self.told_kafka_address(node) else { continue };
+            // Loopback is another place on each host, and this one's is where nodes are found over loopback.
+            let found = if is_loopback(host) { found_at(links, node) } else { String::new() };
+            let place = if is_loopback(&found) { String::new() } else { found };
+            sharing.entry((place, host, port)).or_default().push(node);
+        }
+        let sharing = sharing.into_iter().filter(|(_, nodes)| nodes.len() > 1);
+        let told = sharing.map(|((_, host, port), mut nodes)| {
+            nodes.sort_unstable();
+            let words = format!(
+                "{} send Kafka clients to the same address, {}, where only one of them answers; start each with an --advertise \
+                 of its own",
+                named(&nodes),
+                written(host, port)
+            );
+            (nodes[0], words)
+        });
+        told.collect()
+    }
+
+    /// Tells a peer that was just connected what clients of its node need.
+    pub(super) fn tell_announcements(&mut self, peer: Peer) {
+        let [listens, listens_tls] = [Listener::Kafka, Listener::KafkaTls].map(|listener| {
+            let (host, kafka_port) = self.kafka.told_at(listener);
+            let host = host.or_else(|| self.kafka.bound_at(listener));
+            Listens { kafka_host: host.unwrap_or_default().to_owned(), kafka_port }
+        });
+        let host = self.state.cluster.as_ref().map(|cluster| cluster.announcements.native_host.clone());
+        let ports = self.state.identity.endpoints.iter().map(|endpoint| endpoint.port).collect();
+        let shard_ports = ShardPorts { host: host.unwrap_or_default(), ports };
+        if let Some(links) = &mut self.state.links {
+            // Said again with the next connection, if this one is lost.
+            let _ = links.send(peer, encode(Kind::Listens, &listens, []));
+            let _ = links.send(peer, encode(Kind::ShardPorts, &shard_ports, []));
+            if links.version(peer.node) >= KAFKA_TLS_VERSION {
+                let _ = links.send(peer, encode(Kind::ListensTls, &listens_tls, []));
+            }
+        }
+        let Some(cluster) = self.state.cluster.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
+        let led = self.state.store.partitions().map(|partition| partition.id());
+        let led = led.filter(|&id| cluster.replicas.leads(id));
+        let led: Vec<_> = led.map(|id| (id, cluster.replicas.epoch(id).unwrap_or_default())).collect();
+        self.state.tell_leads(peer, &led);
+    }
+}
+
+impl ShardState {
     /// Where native clients reach the other nodes, whether those can be reached from here or not.
     pub(crate) fn native_endpoints(&self) -> Vec<NodeEndpoints> {
         let told = self.cluster.iter().flat_map(|cluster| &cluster.announcements.native);
@@ -76,50 +148,6 @@ impl ShardHost {
         (*port > 0).then_some((host, *port))
     }
 
-    /// Where Kafka clients are told to connect to a node, this one too; `None` as far as that is not known.
-    fn told_kafka_address(&self, node: NodeId) -> Option<(&str, u16)> {
-        // Where there are both, people know the one without TLS.
-        [Listener::Kafka, Listener::KafkaTls].into_iter().find_map(|listener| {
-            if node != self.identity.node {
-                return self.last_kafka_address(node, listener);
-            }
-            let (host, port) = self.kafka.told_at(listener);
-            host.filter(|_| port > 0).map(|host| (host, port))
-        })
-    }
-
-    /// The same, as people write it; empty where it is not known.
-    pub(super) fn written_kafka_address(&self, node: NodeId) -> String {
-        self.told_kafka_address(node).map(|(host, port)| written(host, port)).unwrap_or_default()
-    }
-
-    /// Nodes that send Kafka clients to one address, where only one of them answers: the first of them, and all in words.
-    pub(super) fn shared_kafka_addresses(&self) -> Vec<(NodeId, String)> {
-        let Some(links) = &self.links else { return Vec::new() };
-        // What others have said before they were gone may no longer be so.
-        let others = links.status().filter(|status| status.connected > 0).map(|status| status.node);
-        let mut sharing: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
-        for node in others.chain([self.identity.node]) {
-            let Some((host, port)) = self.told_kafka_address(node) else { continue };
-            // Loopback is another place on each host, and this one's is where nodes are found over loopback.
-            let found = if is_loopback(host) { found_at(links, node) } else { String::new() };
-            let place = if is_loopback(&found) { String::new() } else { found };
-            sharing.entry((place, host, port)).or_default().push(node);
-        }
-        let sharing = sharing.into_iter().filter(|(_, nodes)| nodes.len() > 1);
-        let told = sharing.map(|((_, host, port), mut nodes)| {
-            nodes.sort_unstable();
-            let words = format!(
-                "{} send Kafka clients to the same address, {}, where only one of them answers; start each with an --advertise \
-                 of its own",
-                named(&nodes),
-                written(host, port)
-            );
-            (nodes[0], words)
-        });
-        told.collect()
-    }
-
     /// Who leads a partition, as clients are told that go there themselves: nobody where this is not known for certain.
     pub(crate) fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
         self.known_leader_among(id, &self.catalog.copies(id))
@@ -134,31 +162,6 @@ impl ShardHost {
         let (leader, epoch) = self.leader_among(id, copies);
         let is_certain = epoch >= LeaderEpoch(0) || copies.len() == 1 && self.catalog.placed(id).is_none();
         (leader.filter(|_| is_certain), epoch)
-    }
-
-    /// Tells a peer that was just connected what clients of its node need.
-    pub(super) fn tell_announcements(&mut self, peer: Peer) {
-        let [listens, listens_tls] = [Listener::Kafka, Listener::KafkaTls].map(|listener| {
-            let (host, kafka_port) = self.kafka.told_at(listener);
-            let host = host.or_else(|| self.kafka.bound_at(listener));
-            Listens { kafka_host: host.unwrap_or_default().to_owned(), kafka_port }
-        });
-        let host = self.cluster.as_ref().map(|cluster| cluster.announcements.native_host.clone());
-        let ports = self.identity.endpoints.iter().map(|endpoint| endpoint.port).collect();
-        let shard_ports = ShardPorts { host: host.unwrap_or_default(), ports };
-        if let Some(links) = &mut self.links {
-            // Said again with the next connection, if this one is lost.
-            let _ = links.send(peer, encode(Kind::Listens, &listens, []));
-            let _ = links.send(peer, encode(Kind::ShardPorts, &shard_ports, []));
-            if links.version(peer.node) >= KAFKA_TLS_VERSION {
-                let _ = links.send(peer, encode(Kind::ListensTls, &listens_tls, []));
-            }
-        }
-        let Some(cluster) = self.cluster.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
-        let led = self.store.partitions().map(|partition| partition.id());
-        let led = led.filter(|&id| cluster.replicas.leads(id));
-        let led: Vec<_> = led.map(|id| (id, cluster.replicas.epoch(id).unwrap_or_default())).collect();
-        self.tell_leads(peer, &led);
     }
 
     /// Leaders of this shard's partitions have changed: nodes without a copy are told of those that are led here now.
@@ -274,7 +277,7 @@ mod tests {
 
     /// What is said of the cluster when node 2 sends Kafka clients to this address.
     fn told(host: &mut ShardHost, address: &str, port: u16) -> Option<String> {
-        host.cluster.as_mut().unwrap().note_kafka_address(
+        host.state.cluster.as_mut().unwrap().note_kafka_address(
             NodeId(2),
             Listener::Kafka,
             address.to_owned(),

@@ -14,6 +14,7 @@ use ringmain_wire::peer::{Copies, CopyEntry, CopyPart, CopyWord, LogPosition};
 use tracing::warn;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
 
@@ -63,19 +64,21 @@ impl ShardHost {
         message: Message,
         effects: &mut Effects<Mail>,
     ) {
-        if self.is_given_up() {
+        if self.state.is_given_up() {
             return;
         }
         if message.partition == PartitionId::METADATA && matches!(message.body, Body::Append(_)) {
-            self.join();
+            self.state.join();
         }
-        if self.gives_up_for(&message) || self.holds_back(&message) {
+        if self.gives_up_for(&message) || self.state.holds_back(&message) {
             return;
         }
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.replicas.handle_message(now, from, message, &mut self.store, effects);
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.replicas.handle_message(now, from, message, &mut self.state.store, effects);
     }
+}
 
+impl ShardState {
     /// Puts what copies here have to say behind what waits for the same peer.
     fn sort_copies(&mut self) {
         while let Some((node, message)) =
@@ -277,9 +280,9 @@ mod tests {
         let restart = Body::Restart(Restart { round: 1, state: Bytes::new(), replaces: true });
         let waiting = VecDeque::from([message(restart), message(Body::TimeoutNow)]);
         let peer = Peer { node: NodeId(2), shard: ShardId(0) };
-        host.cluster.as_mut().unwrap().backlog.insert(peer, waiting);
+        host.state.cluster.as_mut().unwrap().backlog.insert(peer, waiting);
         host.handle_link_event(Mono(1), LinkEvent::Up { peer, generation: 2 }, &mut Vec::new());
-        let left = host.cluster.as_ref().unwrap().backlog[&peer].iter().map(|message| &message.body);
+        let left = host.state.cluster.as_ref().unwrap().backlog[&peer].iter().map(|message| &message.body);
         assert_eq!(left.collect::<Vec<_>>(), [&Body::TimeoutNow]);
     }
 
@@ -297,9 +300,9 @@ mod tests {
         };
         let peer = Peer { node: NodeId(2), shard: ShardId(0) };
         let last = i32::try_from(UNHEARD_PARTS).unwrap() + 5;
-        host.cluster.as_mut().unwrap().backlog.insert(peer, (0..=last).map(message).collect());
-        host.send_copies();
-        let left = &host.cluster.as_ref().unwrap().backlog[&peer];
+        host.state.cluster.as_mut().unwrap().backlog.insert(peer, (0..=last).map(message).collect());
+        host.state.send_copies();
+        let left = &host.state.cluster.as_ref().unwrap().backlog[&peer];
         assert_eq!((left.len(), left.back()), (UNHEARD_PARTS, Some(&message(last))));
     }
 }

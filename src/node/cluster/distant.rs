@@ -20,6 +20,7 @@ use super::reasons;
 use super::remote::RemoteRequest;
 use crate::data::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{Asker, LocalFetch};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
@@ -180,6 +181,122 @@ impl Reading {
 }
 
 impl ShardHost {
+    /// A share of a fetch of a client of this node begins.
+    pub(crate) fn fetch_share(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
+        self.adjust_first(here.places().map(|(partition, _)| partition));
+        self.read_elsewhere(&here);
+        self.fetch_here(now, here, effects);
+    }
+
+    /// Asks other nodes for what a share of a fetch lacks of theirs.
+    pub(crate) fn read_elsewhere(&mut self, here: &LocalFetch) {
+        let Some(now) = self.state.cluster.as_ref().map(|cluster| cluster.now) else { return };
+        for (_, part) in &here.parts {
+            let place = (part.partition, part.offset);
+            let is_known =
+                |host: &Self| host.state.cluster.as_ref().is_none_or(|cluster| !cluster.distant.lacks(place));
+            if !self.state.is_read_elsewhere(here, part.partition) || is_known(self) {
+                continue;
+            }
+            let peer = self.state.led_elsewhere(part.partition).ok().flatten();
+            let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
+                return;
+            };
+            let request = cluster.remote.next_number();
+            let wait = here.deadline.since(now).clamp(WAIT_MIN, WAIT_MAX);
+            let bytes_max = here.bytes_max.min(part.bytes_max as usize).min(READ_BYTES_MAX);
+            let body = ReadOn {
+                request,
+                partition: part.partition,
+                offset: part.offset,
+                bytes_max: u32::try_from(bytes_max).unwrap_or(u32::MAX),
+                leader_epoch: part.leader_epoch,
+                wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            };
+            let sent = peer.filter(|&peer| links.send(peer, encode(Kind::Read, &body, [])).is_ok());
+            let due = now + wait + TIMEOUT;
+            cluster.distant.ask(place, request, due);
+            if let Some(peer) = sent {
+                cluster.remote.insert(request, peer, due, RemoteRequest::Read(place));
+            } else {
+                let failed = FetchedPart::failed(Reason::NotLeader);
+                cluster.distant.answer((request, place), failed, Bytes::new(), now + TIMEOUT);
+            }
+        }
+    }
+
+    /// Another node reads a partition of this one.
+    pub(super) fn handle_read_on(
+        &mut self,
+        now: Now,
+        from: Peer,
+        frame: &PeerFrame<'_>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Ok(ReadOn { request, partition, offset, bytes_max, leader_epoch, wait_ms }) =
+            frame::decode(frame.body)
+        else {
+            return;
+        };
+        // A copy that wants no bytes asks how far the log is committed.
+        let is_of_copy = bytes_max == 0 && self.state.catalog.has_copy(from.node, partition);
+        let isolation = if is_of_copy { Isolation::Uncommitted } else { Isolation::Committed };
+        let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
+        let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
+        let here = LocalFetch {
+            asker: Asker::Peer(from, request),
+            parts: vec![(0, part)],
+            bytes_min: 1,
+            bytes_max: bytes_max as usize,
+            telling: None,
+            deadline: now.mono + wait,
+        };
+        self.fetch_here(now.mono, here, effects);
+    }
+
+    /// Another node has read.
+    pub(super) fn handle_records_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+        let Ok(RecordsOn { request, error, high_watermark, log_start }) = frame::decode(frame.body) else {
+            return;
+        };
+        let told = FetchedPart {
+            error: reasons::reason_of(error).map(behind_is_not_leading),
+            high_watermark,
+            log_start,
+            ..FetchedPart::UNHEARD
+        };
+        if self.state.handle_watermark(request, &told) {
+            return;
+        }
+        let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
+        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
+        if let Some(RemoteRequest::Read(place)) = asked {
+            self.settle_distant((request, place), told, frame.keep(frame.payload), effects);
+        }
+    }
+
+    /// Another node has not read in time, or is gone.
+    pub(super) fn handle_unread(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
+        let failed = FetchedPart::failed(Reason::NotLeader);
+        self.settle_distant((request, place), failed, Bytes::new(), effects);
+    }
+
+    fn settle_distant(
+        &mut self,
+        asked: (u64, Place),
+        told: FetchedPart,
+        batches: Bytes,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let until = cluster.now + TIMEOUT;
+        for number in cluster.distant.answer(asked, told, batches, until) {
+            self.retry_fetch_here(number, effects);
+        }
+    }
+}
+
+impl ShardState {
     /// Whether a partition exists and is read on other nodes: only they have copies, or the one here may be coming or going.
     pub(crate) fn is_distant(&self, id: PartitionId) -> bool {
         self.cluster.is_some()
@@ -203,48 +320,6 @@ impl ShardHost {
     pub(crate) fn distant_bytes(&self, part: &FetchPart) -> Result<usize, Reason> {
         let distant = self.cluster.as_ref().map(|cluster| &cluster.distant);
         distant.map_or(Ok(0), |distant| distant.readable((part.partition, part.offset)))
-    }
-
-    /// A share of a fetch of a client of this node begins.
-    pub(crate) fn fetch_share(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
-        self.adjust_first(here.places().map(|(partition, _)| partition));
-        self.read_elsewhere(&here);
-        self.fetch_here(now, here, effects);
-    }
-
-    /// Asks other nodes for what a share of a fetch lacks of theirs.
-    pub(crate) fn read_elsewhere(&mut self, here: &LocalFetch) {
-        let Some(now) = self.cluster.as_ref().map(|cluster| cluster.now) else { return };
-        for (_, part) in &here.parts {
-            let place = (part.partition, part.offset);
-            let is_known =
-                |host: &Self| host.cluster.as_ref().is_none_or(|cluster| !cluster.distant.lacks(place));
-            if !self.is_read_elsewhere(here, part.partition) || is_known(self) {
-                continue;
-            }
-            let peer = self.led_elsewhere(part.partition).ok().flatten();
-            let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
-            let request = cluster.remote.next_number();
-            let wait = here.deadline.since(now).clamp(WAIT_MIN, WAIT_MAX);
-            let bytes_max = here.bytes_max.min(part.bytes_max as usize).min(READ_BYTES_MAX);
-            let body = ReadOn {
-                request,
-                partition: part.partition,
-                offset: part.offset,
-                bytes_max: u32::try_from(bytes_max).unwrap_or(u32::MAX),
-                leader_epoch: part.leader_epoch,
-                wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-            };
-            let sent = peer.filter(|&peer| links.send(peer, encode(Kind::Read, &body, [])).is_ok());
-            let due = now + wait + TIMEOUT;
-            cluster.distant.ask(place, request, due);
-            if let Some(peer) = sent {
-                cluster.remote.insert(request, peer, due, RemoteRequest::Read(place));
-            } else {
-                let failed = FetchedPart::failed(Reason::NotLeader);
-                cluster.distant.answer((request, place), failed, Bytes::new(), now + TIMEOUT);
-            }
-        }
     }
 
     /// A share of a fetch waits for what other nodes were asked.
@@ -274,35 +349,6 @@ impl ShardHost {
         (told, batches)
     }
 
-    /// Another node reads a partition of this one.
-    pub(super) fn handle_read_on(
-        &mut self,
-        now: Now,
-        from: Peer,
-        frame: &PeerFrame<'_>,
-        effects: &mut Effects<Mail>,
-    ) {
-        let Ok(ReadOn { request, partition, offset, bytes_max, leader_epoch, wait_ms }) =
-            frame::decode(frame.body)
-        else {
-            return;
-        };
-        // A copy that wants no bytes asks how far the log is committed.
-        let is_of_copy = bytes_max == 0 && self.catalog.has_copy(from.node, partition);
-        let isolation = if is_of_copy { Isolation::Uncommitted } else { Isolation::Committed };
-        let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
-        let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
-        let here = LocalFetch {
-            asker: Asker::Peer(from, request),
-            parts: vec![(0, part)],
-            bytes_min: 1,
-            bytes_max: bytes_max as usize,
-            telling: None,
-            deadline: now.mono + wait,
-        };
-        self.fetch_here(now.mono, here, effects);
-    }
-
     /// Tells another node what was read for it.
     pub(crate) fn answer_read(&mut self, to: Peer, request: u64, part: &FetchedPart, batches: Vec<Bytes>) {
         let &FetchedPart { error, high_watermark, log_start, .. } = part;
@@ -314,33 +360,6 @@ impl ShardHost {
             let body = RecordsOn { error: reasons::number_of(Reason::OverBudget), ..body };
             let _ = links.send(to, encode(Kind::Records, &body, []));
         }
-    }
-
-    /// Another node has read.
-    pub(super) fn handle_records_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
-        let Ok(RecordsOn { request, error, high_watermark, log_start }) = frame::decode(frame.body) else {
-            return;
-        };
-        let told = FetchedPart {
-            error: reasons::reason_of(error).map(behind_is_not_leading),
-            high_watermark,
-            log_start,
-            ..FetchedPart::UNHEARD
-        };
-        if self.handle_watermark(request, &told) {
-            return;
-        }
-        let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
-        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
-        if let Some(RemoteRequest::Read(place)) = asked {
-            self.settle_distant((request, place), told, frame.keep(frame.payload), effects);
-        }
-    }
-
-    /// Another node has not read in time, or is gone.
-    pub(super) fn handle_unread(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
-        let failed = FetchedPart::failed(Reason::NotLeader);
-        self.settle_distant((request, place), failed, Bytes::new(), effects);
     }
 
     /// Lets records go that nobody has taken in time.
@@ -356,20 +375,6 @@ impl ShardHost {
             distant.forget(place);
         }
         distant.due = distant.readings.values().map(|reading| reading.until).min();
-    }
-
-    fn settle_distant(
-        &mut self,
-        asked: (u64, Place),
-        told: FetchedPart,
-        batches: Bytes,
-        effects: &mut Effects<Mail>,
-    ) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let until = cluster.now + TIMEOUT;
-        for number in cluster.distant.answer(asked, told, batches, until) {
-            self.retry_fetch_here(number, effects);
-        }
     }
 }
 

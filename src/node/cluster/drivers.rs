@@ -8,6 +8,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::peer::{DRIVER_VERSION, RunsOn};
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// What this node runs on, and what others have said of themselves.
@@ -27,9 +28,11 @@ impl Drivers {
 impl ShardHost {
     /// Its effects are carried out by this, as people are told.
     pub fn set_driver(&mut self, runs_on: RunsOn) {
-        self.drivers = Drivers { here: runs_on, others: BTreeMap::new() };
+        self.state.drivers = Drivers { here: runs_on, others: BTreeMap::new() };
     }
+}
 
+impl ShardState {
     /// On shard 0: what is known of all nodes.
     pub(crate) fn describe_drivers(&self) -> DriversResponse {
         let Drivers { here, others } = &self.drivers;

@@ -54,7 +54,7 @@ impl Echoes {
 impl ShardHost {
     /// Gives up what was asked of nodes that do not hear it: clients try again, and find another leader by then, or another node.
     pub(super) fn look_for_echoes(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.echoes.is_due(now)) else {
+        let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.echoes.is_due(now)) else {
             return;
         };
         cluster.forwarded.note_controller(now, cluster.leaders.of(PartitionId::METADATA).is_some());
@@ -64,7 +64,7 @@ impl ShardHost {
             // Behind much else the question would be late itself.
             if !cluster.echoes.asked.contains_key(&peer)
                 && let Some(links) =
-                    self.links.as_mut().filter(|links| links.room(peer) >= QUEUE_BYTES_MAX / 2)
+                    self.state.links.as_mut().filter(|links| links.room(peer) >= QUEUE_BYTES_MAX / 2)
             {
                 let question = AskReplicas { request: cluster.remote.next_number(), topic: NO_TOPIC };
                 if links.send(peer, encode(Kind::AskReplicas, &question, [])).is_ok() {

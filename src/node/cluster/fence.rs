@@ -16,20 +16,17 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
 impl ShardHost {
-    /// A request is about to be handled: the lease may have ended since the last turn.
-    pub(crate) fn note_request_time(&mut self, now: Mono) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.lease.handle_time(now);
-        }
-    }
-
     /// Whether this node cannot decide who may do what.
     pub(crate) fn is_fenced(&self) -> bool {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| !self.has_lease()) else { return false };
-        self.login_desk.logins.demand != Demand::Off || !cluster.lease.was_held() && !cluster.lease.is_alone()
+        let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
+            return false;
+        };
+        self.access.login_desk.logins.demand != Demand::Off
+            || !cluster.lease.was_held() && !cluster.lease.is_alone()
     }
 
     /// Why a client is not served now, if it is not. The gateway's own requests, for metrics and probes, need no permission.
@@ -37,8 +34,8 @@ impl ShardHost {
         if from.is_node_itself || !self.is_fenced() {
             return None;
         }
-        if self.login_desk.logins.demand == Demand::Off {
-            return self.refuse_to_judge();
+        if self.access.login_desk.logins.demand == Demand::Off {
+            return self.state.refuse_to_judge();
         }
         let message = "this node does not know the current users and permissions of its cluster; try again, or ask another node; see \
                        `cluster health`";
@@ -47,8 +44,19 @@ impl ShardHost {
 
     /// Whether a client is refused all records, because their topic may be deleted or the client may have lost its rights.
     pub(crate) fn withholds_records(&self, from: &Requester) -> bool {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| !self.has_lease()) else { return false };
+        let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
+            return false;
+        };
         !from.is_node_itself && (self.is_fenced() || !cluster.lease.is_alone())
+    }
+}
+
+impl ShardState {
+    /// A request is about to be handled: the lease may have ended since the last turn.
+    pub(crate) fn note_request_time(&mut self, now: Mono) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.lease.handle_time(now);
+        }
     }
 
     /// Whether another node is the controller, as far as this one hears.

@@ -37,6 +37,7 @@ use super::remote::RemoteRequest;
 use crate::data::list_offsets::Listed;
 use crate::data::{Acks, OffsetFound, OffsetWanted, PartError, Position};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::lifecycle::Life;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{Asker, Waiting};
@@ -72,47 +73,6 @@ impl Forwarded {
 }
 
 impl ShardHost {
-    /// The shard of another node that leads a partition of this shard; an error where nobody is known to.
-    pub(crate) fn led_elsewhere(&self, id: PartitionId) -> Result<Option<Peer>, Reason> {
-        if self.awaits_founder() {
-            return Err(Reason::NotLeader);
-        }
-        match self.leader(id).0 {
-            Some(node) if node == self.identity.node => Ok(None),
-            Some(node) => self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader),
-            None => Err(Reason::NotLeader),
-        }
-    }
-
-    /// Sends a batch on; `ticket` completes as if this shard's log had taken it. Gives how many bytes of earlier ones `peer` has yet
-    /// to answer.
-    pub(crate) fn send_on(
-        &mut self,
-        peer: Peer,
-        partition: PartitionId,
-        acks: Acks,
-        batch: &[u8],
-        ticket: Ticket,
-    ) -> Result<u64, Reason> {
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
-            return Err(Reason::NotLeader);
-        };
-        if cluster.remote.produces() >= PRODUCES_MAX {
-            return Err(Reason::OverBudget);
-        }
-        let request = cluster.remote.next_number();
-        let body = ProduceOn { request, partition, leader_only: acks != Acks::All };
-        let sent = links.send(peer, encode(Kind::Produce, &body, [Bytes::copy_from_slice(batch)]));
-        sent.map_err(|unsent| match unsent {
-            Unsent::Down => Reason::NotLeader,
-            Unsent::Full => Reason::OverBudget,
-        })?;
-        let due = cluster.now + ANSWERED_WITHIN;
-        let unanswered = cluster.remote.unanswered_bytes(peer);
-        cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
-        Ok(unanswered)
-    }
-
     /// A batch from another node, whose client sent it there.
     pub(super) fn handle_produce_on(
         &mut self,
@@ -126,38 +86,6 @@ impl ShardHost {
         self.handle_sent_by_peer(now, (from, request), partition, acks, frame.payload, effects);
     }
 
-    /// Answers it.
-    pub(crate) fn answer_peer(
-        &mut self,
-        to: Peer,
-        request: u64,
-        append_time: Option<TimestampMs>,
-        result: Result<Appended, PartError>,
-    ) {
-        let append_time = append_time.unwrap_or(TimestampMs(-1));
-        let body = match result {
-            Ok(Appended { base_offset, log_start, duplicate }) => ProducedOn {
-                request,
-                base_offset,
-                log_start,
-                duplicate,
-                append_time,
-                ..ProducedOn::default()
-            },
-            Err(PartError { reason, message, .. }) => ProducedOn {
-                request,
-                error: reasons::number_of(reason),
-                message,
-                lacks_copies: reasons::lacks_copies(reason),
-                ..ProducedOn::default()
-            },
-        };
-        if let Some(links) = &mut self.links {
-            // Where the way back is lost, the other node has given the request up.
-            let _ = links.send(to, encode(Kind::Produced, &body, []));
-        }
-    }
-
     /// Another node has answered.
     pub(super) fn handle_produced_on(
         &mut self,
@@ -168,7 +96,7 @@ impl ShardHost {
         let Ok(answer) = frame::decode::<ProducedOn>(frame.body) else { return };
         let is_produce = |request: &RemoteRequest| matches!(request, RemoteRequest::Produce(..));
         let found =
-            self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(answer.request, is_produce));
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(answer.request, is_produce));
         let Some(RemoteRequest::Produce(ticket, _)) = found else { return };
         let ProducedOn {
             error, message, lacks_copies, base_offset, log_start, duplicate, append_time, ..
@@ -182,27 +110,6 @@ impl ShardHost {
             Some(reason) => Err(PartError { message, ..behind_is_not_leading(reason).into() }),
         };
         self.complete(now, ticket, result, effects);
-    }
-
-    /// Looks for an offset on another node, for a part of a search.
-    pub(crate) fn find_elsewhere(
-        &mut self,
-        peer: Peer,
-        wanted: OffsetWanted,
-        share: RequestNumber,
-        place: usize,
-    ) -> Result<(), Reason> {
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
-            return Err(Reason::NotLeader);
-        };
-        let request = cluster.remote.next_number();
-        let OffsetWanted { partition, leader_epoch, position, .. } = wanted;
-        let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
-        let sent = links.send(peer, encode(Kind::Find, &body, []));
-        sent.map_err(|_| Reason::NotLeader)?;
-        let due = cluster.now + ANSWERED_WITHIN;
-        cluster.remote.insert(request, peer, due, RemoteRequest::Find(share, place));
-        Ok(())
     }
 
     /// Another node looks for an offset here.
@@ -220,20 +127,6 @@ impl ShardHost {
         self.list_offsets_here(Asker::Peer(from, request), vec![(0, wanted)], effects);
     }
 
-    /// Tells it what was found.
-    pub(crate) fn answer_find(&mut self, to: Peer, request: u64, listed: Listed) {
-        let body = match listed {
-            Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
-                FoundOn { request, error: 0, offset, timestamp, leader_epoch }
-            }
-            Err(reason) => FoundOn { request, error: reasons::number_of(reason), ..FoundOn::default() },
-        };
-        if let Some(links) = &mut self.links {
-            // Where the way back is lost, the other node has given the request up.
-            let _ = links.send(to, encode(Kind::Found, &body, []));
-        }
-    }
-
     /// Another node has looked.
     pub(super) fn handle_found_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(FoundOn { request, error, offset, timestamp, leader_epoch }) = frame::decode(frame.body)
@@ -241,24 +134,13 @@ impl ShardHost {
             return;
         };
         let is_find = |request: &RemoteRequest| matches!(request, RemoteRequest::Find(..));
-        let found = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_find));
+        let found = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_find));
         let Some(RemoteRequest::Find(share, place)) = found else { return };
         let listed = match reasons::reason_of(error) {
             None => Ok(OffsetFound { offset, timestamp, leader_epoch }),
             Some(reason) => Err(behind_is_not_leading(reason)),
         };
         self.handle_listed(share, place, listed, effects);
-    }
-
-    /// On shard 0: another node's controller decides, or one that is not elected yet. Gives the command back if it is this one.
-    pub(crate) fn decide_elsewhere(&mut self, origin: Origin, command: Command) -> Option<Command> {
-        if self.is_controller() {
-            return Some(command);
-        }
-        let Some(cluster) = &mut self.cluster else { return Some(command) };
-        let since = cluster.forwarded.leaderless_since.unwrap_or(cluster.now);
-        cluster.forwarded.waiting.push_back((since + CONTROLLER_WITHIN, origin, command));
-        None
     }
 
     /// Sends commands on to the controller that is known, and gives up those that waited for too long.
@@ -269,57 +151,43 @@ impl ShardHost {
             life if life.is_serving() => now,
             _ => now + SOONER_AT_THE_END,
         };
-        if self.cluster.as_ref().is_none_or(|cluster| cluster.has_nothing_due(now, latest)) {
+        if self.state.cluster.as_ref().is_none_or(|cluster| cluster.has_nothing_due(now, latest)) {
             return;
         }
-        let is_controller = self.is_controller();
-        let Some(cluster) = &mut self.cluster else { return };
+        let is_controller = self.state.is_controller();
+        let Some(cluster) = &mut self.state.cluster else { return };
         let waiting = core::mem::take(&mut cluster.forwarded.waiting);
         let decided: Vec<_> = cluster.decided.extract_if(.., |decided| decided.due <= latest).collect();
         for decided in decided {
             self.tell_decision(decided.origin, Err(undecided(false)), effects);
         }
         self.give_up_late(now, latest, effects);
-        self.forget_unread(now);
-        let controller = self.controller_elsewhere();
+        self.state.forget_unread(now);
+        let controller = self.state.controller_elsewhere();
         for (due, origin, command) in waiting {
             if is_controller {
-                self.handle_command(origin, command);
+                self.state.handle_command(origin, command);
             } else if let Some(peer) = controller {
                 self.ask_elsewhere(peer, origin, command, effects);
             } else if due <= latest {
                 self.tell_decision(origin, Err(no_controller()), effects);
-            } else if let Some(cluster) = &mut self.cluster {
+            } else if let Some(cluster) = &mut self.state.cluster {
                 cluster.forwarded.waiting.push_back((due, origin, command));
             }
         }
     }
 
-    /// Whether this node decides for the cluster. Not before it knows which nodes that has.
-    pub(super) fn is_controller(&self) -> bool {
-        let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
-        leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
-    }
-
-    /// The controller, if it is another node that can be asked: one that cannot is followed by another soon.
-    fn controller_elsewhere(&self) -> Option<Peer> {
-        let leader = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA)?;
-        let peer = Peer { node: leader, shard: ShardId(0) };
-        let is_there = self.links.as_ref().is_some_and(|links| links.room(peer) > 0);
-        (leader != self.identity.node && is_there).then_some(peer)
-    }
-
     fn ask_elsewhere(&mut self, to: Peer, origin: Origin, command: Command, effects: &mut Effects<Mail>) {
         if matches!(command, Command::AlterUser(_) | Command::AlterAcls(_))
-            && self.metadata_level() < Level::USERS
+            && self.state.metadata_level() < Level::USERS
         {
             // It may not understand the question.
             return self.tell_decision(origin, Err(users::too_early()), effects);
         }
-        if matches!(command, Command::AlterQuota(_)) && self.metadata_level() < Level::QUOTAS {
+        if matches!(command, Command::AlterQuota(_)) && self.state.metadata_level() < Level::QUOTAS {
             return self.tell_decision(origin, Err(quotas::too_early()), effects);
         }
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
         if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
             return self.tell_decision(origin, Err(deciding::too_early(to.node)), effects);
         }
@@ -373,18 +241,165 @@ impl ShardHost {
             Ok(command) => self.decide_for(from, request, command),
             Err(message) => {
                 let refusal = Refusal { reason: Reason::InvalidRequest, message };
-                self.answer_decision_of_peer(from, request, Err(refusal));
+                self.state.answer_decision_of_peer(from, request, Err(refusal));
             }
         }
     }
 
     fn decide_for(&mut self, from: Peer, request: u64, command: Command) {
-        if self.is_controller() {
+        if self.state.is_controller() {
             let number = self.requests.insert(Waiting::PeerDecision { peer: from, request });
-            self.handle_command(Origin { shard: self.identity.shard, request: number }, command);
+            self.state.handle_command(Origin { shard: self.state.identity.shard, request: number }, command);
         } else {
-            self.answer_decision_of_peer(from, request, Err(no_controller()));
+            self.state.answer_decision_of_peer(from, request, Err(no_controller()));
         }
+    }
+
+    /// Another node's controller has decided.
+    pub(super) fn handle_decided_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+        let Ok(DecidedOn { request, metadata, outcome }) = frame::decode(frame.body) else { return };
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let is_decide = |request: &RemoteRequest| matches!(request, RemoteRequest::Decide { .. });
+        if let Some(RemoteRequest::Decide { origin, .. }) = cluster.remote.answer(request, is_decide) {
+            let due = cluster.now + ANSWERED_WITHIN;
+            cluster.decided.push(DecidedThere { origin, decision: decision_of(outcome), metadata, due });
+        }
+        self.tell_decided(effects);
+    }
+}
+
+impl ShardState {
+    /// The shard of another node that leads a partition of this shard; an error where nobody is known to.
+    pub(crate) fn led_elsewhere(&self, id: PartitionId) -> Result<Option<Peer>, Reason> {
+        if self.awaits_founder() {
+            return Err(Reason::NotLeader);
+        }
+        match self.leader(id).0 {
+            Some(node) if node == self.identity.node => Ok(None),
+            Some(node) => self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader),
+            None => Err(Reason::NotLeader),
+        }
+    }
+
+    /// Sends a batch on; `ticket` completes as if this shard's log had taken it. Gives how many bytes of earlier ones `peer` has yet
+    /// to answer.
+    pub(crate) fn send_on(
+        &mut self,
+        peer: Peer,
+        partition: PartitionId,
+        acks: Acks,
+        batch: &[u8],
+        ticket: Ticket,
+    ) -> Result<u64, Reason> {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
+            return Err(Reason::NotLeader);
+        };
+        if cluster.remote.produces() >= PRODUCES_MAX {
+            return Err(Reason::OverBudget);
+        }
+        let request = cluster.remote.next_number();
+        let body = ProduceOn { request, partition, leader_only: acks != Acks::All };
+        let sent = links.send(peer, encode(Kind::Produce, &body, [Bytes::copy_from_slice(batch)]));
+        sent.map_err(|unsent| match unsent {
+            Unsent::Down => Reason::NotLeader,
+            Unsent::Full => Reason::OverBudget,
+        })?;
+        let due = cluster.now + ANSWERED_WITHIN;
+        let unanswered = cluster.remote.unanswered_bytes(peer);
+        cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
+        Ok(unanswered)
+    }
+
+    /// Answers it.
+    pub(crate) fn answer_peer(
+        &mut self,
+        to: Peer,
+        request: u64,
+        append_time: Option<TimestampMs>,
+        result: Result<Appended, PartError>,
+    ) {
+        let append_time = append_time.unwrap_or(TimestampMs(-1));
+        let body = match result {
+            Ok(Appended { base_offset, log_start, duplicate }) => ProducedOn {
+                request,
+                base_offset,
+                log_start,
+                duplicate,
+                append_time,
+                ..ProducedOn::default()
+            },
+            Err(PartError { reason, message, .. }) => ProducedOn {
+                request,
+                error: reasons::number_of(reason),
+                message,
+                lacks_copies: reasons::lacks_copies(reason),
+                ..ProducedOn::default()
+            },
+        };
+        if let Some(links) = &mut self.links {
+            // Where the way back is lost, the other node has given the request up.
+            let _ = links.send(to, encode(Kind::Produced, &body, []));
+        }
+    }
+
+    /// Looks for an offset on another node, for a part of a search.
+    pub(crate) fn find_elsewhere(
+        &mut self,
+        peer: Peer,
+        wanted: OffsetWanted,
+        share: RequestNumber,
+        place: usize,
+    ) -> Result<(), Reason> {
+        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
+            return Err(Reason::NotLeader);
+        };
+        let request = cluster.remote.next_number();
+        let OffsetWanted { partition, leader_epoch, position, .. } = wanted;
+        let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
+        let sent = links.send(peer, encode(Kind::Find, &body, []));
+        sent.map_err(|_| Reason::NotLeader)?;
+        let due = cluster.now + ANSWERED_WITHIN;
+        cluster.remote.insert(request, peer, due, RemoteRequest::Find(share, place));
+        Ok(())
+    }
+
+    /// Tells it what was found.
+    pub(crate) fn answer_find(&mut self, to: Peer, request: u64, listed: Listed) {
+        let body = match listed {
+            Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
+                FoundOn { request, error: 0, offset, timestamp, leader_epoch }
+            }
+            Err(reason) => FoundOn { request, error: reasons::number_of(reason), ..FoundOn::default() },
+        };
+        if let Some(links) = &mut self.links {
+            // Where the way back is lost, the other node has given the request up.
+            let _ = links.send(to, encode(Kind::Found, &body, []));
+        }
+    }
+
+    /// On shard 0: another node's controller decides, or one that is not elected yet. Gives the command back if it is this one.
+    pub(crate) fn decide_elsewhere(&mut self, origin: Origin, command: Command) -> Option<Command> {
+        if self.is_controller() {
+            return Some(command);
+        }
+        let Some(cluster) = &mut self.cluster else { return Some(command) };
+        let since = cluster.forwarded.leaderless_since.unwrap_or(cluster.now);
+        cluster.forwarded.waiting.push_back((since + CONTROLLER_WITHIN, origin, command));
+        None
+    }
+
+    /// Whether this node decides for the cluster. Not before it knows which nodes that has.
+    pub(super) fn is_controller(&self) -> bool {
+        let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
+        leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
+    }
+
+    /// The controller, if it is another node that can be asked: one that cannot is followed by another soon.
+    fn controller_elsewhere(&self) -> Option<Peer> {
+        let leader = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA)?;
+        let peer = Peer { node: leader, shard: ShardId(0) };
+        let is_there = self.links.as_ref().is_some_and(|links| links.room(peer) > 0);
+        (leader != self.identity.node && is_there).then_some(peer)
     }
 
     /// Tells another node what was decided.
@@ -395,18 +410,6 @@ impl ShardHost {
             // Where the way back is lost, the other node has given the request up.
             let _ = links.send(to, encode(Kind::Decided, &body, []));
         }
-    }
-
-    /// Another node's controller has decided.
-    pub(super) fn handle_decided_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
-        let Ok(DecidedOn { request, metadata, outcome }) = frame::decode(frame.body) else { return };
-        let Some(cluster) = &mut self.cluster else { return };
-        let is_decide = |request: &RemoteRequest| matches!(request, RemoteRequest::Decide { .. });
-        if let Some(RemoteRequest::Decide { origin, .. }) = cluster.remote.answer(request, is_decide) {
-            let due = cluster.now + ANSWERED_WITHIN;
-            cluster.decided.push(DecidedThere { origin, decision: decision_of(outcome), metadata, due });
-        }
-        self.tell_decided(effects);
     }
 }
 
@@ -540,7 +543,7 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-            ShardHost { cluster: Some(cluster), ..host }
+            host.in_cluster(cluster)
         });
         grant_lease(node.shard_mut(0));
         let connection = node.connect(0, Listener::Native);
@@ -573,7 +576,7 @@ mod tests {
         let (mut node, connection) = ask(Duration::ZERO, api, request);
         let to = Peer { node: NodeId(2), shard: ShardId(0) };
         let (now, host) = (node.now.mono, node.shard_mut(0));
-        let cluster = host.cluster.as_mut().unwrap();
+        let cluster = host.state.cluster.as_mut().unwrap();
         let (due, origin, command) =
             cluster.forwarded.waiting.pop_front().expect("it waits for a controller");
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };

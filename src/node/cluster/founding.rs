@@ -15,6 +15,7 @@ use ringmain_wire::plural::agreeing;
 use tracing::{info, warn};
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// What a node knows of the others before it is in a cluster with them.
@@ -148,20 +149,17 @@ pub(super) fn named(nodes: &[NodeId]) -> String {
 }
 
 impl ShardHost {
-    /// Whether anything was ever decided here.
-    fn has_metadata(&self) -> bool {
-        self.store.partition(PartitionId::METADATA).is_some_and(|log| log.end() > Offset::ZERO)
-    }
-
     /// Why this node is in no cluster, if it is in none.
     pub(super) fn founding_problem(&self) -> Option<String> {
         if let Some(problem) = self.given_up_problem() {
             return Some(problem);
         }
-        let founding = self.cluster.as_ref()?.founding.as_ref().filter(|_| self.is_outside_cluster())?;
+        let founding =
+            self.state.cluster.as_ref()?.founding.as_ref().filter(|_| self.state.is_outside_cluster())?;
         // What a copy holds is of the cluster, although that may have to be confirmed yet.
-        let is_copy = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
-        if let Verdict::Never(problem) = founding.verdict(self.has_metadata() && !is_copy) {
+        let is_copy =
+            self.state.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
+        if let Verdict::Never(problem) = founding.verdict(self.state.has_metadata() && !is_copy) {
             return Some(format!("no cluster is founded: {problem}"));
         }
         let unheard = founding.nodes.iter().filter(|node| founding.copy(**node).is_none());
@@ -184,6 +182,13 @@ impl ShardHost {
                  {unheard}"
             )
         })
+    }
+}
+
+impl ShardState {
+    /// Whether anything was ever decided here.
+    fn has_metadata(&self) -> bool {
+        self.store.partition(PartitionId::METADATA).is_some_and(|log| log.end() > Offset::ZERO)
     }
 
     /// Nodes that people have added to `--peers`, although the cluster has been founded without them.
@@ -352,11 +357,11 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let links = Links::new(this, vec![peer(2), peer(4)]);
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(links);
-        assert_eq!(host.further_nodes(), None, "there is no cluster yet");
+        assert_eq!(host.state.further_nodes(), None, "there is no cluster yet");
         assert!(host.founding_problem().is_some(), "without a problem the node counts as ready");
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
-        host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
-        let told = host.further_nodes().unwrap();
+        host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        let told = host.state.further_nodes().unwrap();
         assert!(told.starts_with("this cluster has the nodes 1, 2, 3, and --peers also names 4: "), "{told}");
     }
 

@@ -17,6 +17,7 @@ use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 use super::certainty::{Released, Uncertain};
 use super::lease::{LEASE, first_shard};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
@@ -78,13 +79,50 @@ pub(super) fn is_revocation(change: &Change) -> bool {
 
 /// The other members that may hold a lease. Older releases hold none; version 0 is that of a node that has not been heard yet.
 fn lease_holders(host: &ShardHost) -> impl Iterator<Item = NodeId> {
-    let version = |node| host.links.as_ref().map_or(0, |links| links.version(node));
-    let members = host.catalog.members().iter().map(|member| member.node);
-    members
-        .filter(move |&node| node != host.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node)))
+    let version = |node| host.state.links.as_ref().map_or(0, |links| links.version(node));
+    let members = host.state.catalog.members().iter().map(|member| member.node);
+    members.filter(move |&node| {
+        node != host.state.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node))
+    })
 }
 
 impl ShardHost {
+    /// Responds to requests, and acknowledges a revocation when its time has come. All committed metadata has been applied.
+    pub(super) fn poll_grants(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let leads = cluster.replicas.leads(PartitionId::METADATA);
+        if !leads {
+            cluster.grants.applied.clear();
+            cluster.grants.expired = Offset::ZERO;
+        }
+        let requests = core::mem::take(&mut cluster.grants.requests);
+        if leads {
+            self.state.grant_as_controller(now, requests);
+        } else {
+            self.state.pass_lease_on(requests);
+        }
+        let grants = self.state.cluster.as_ref().filter(|_| leads).map(|cluster| &cluster.grants);
+        let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
+        self.state.controller.iter_mut().for_each(|controller| controller.set_paused(pause));
+        self.acknowledge_revocation(now, effects);
+    }
+
+    fn acknowledge_revocation(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(grants) = self.state.cluster.as_ref().map(|cluster| &cluster.grants) else { return };
+        let Some((end, expired_at)) = grants.unacknowledged else { return };
+        if now < expired_at && lease_holders(self).any(|node| grants.may_lack(node, end)) {
+            return;
+        }
+        let Some(grants) = self.state.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
+        if now >= expired_at {
+            grants.expired = end;
+        }
+        grants.unacknowledged = None;
+        self.finish_change(effects);
+    }
+}
+
+impl ShardState {
     /// Another node requests a lease.
     pub(super) fn handle_lease_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let (Some(cluster), Ok(request)) = (&mut self.cluster, frame::decode(frame.body)) {
@@ -105,26 +143,6 @@ impl ShardHost {
     /// Whether the controller's current change must not be acknowledged yet.
     pub(crate) fn awaits_leases(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.grants.unacknowledged.is_some())
-    }
-
-    /// Responds to requests, and acknowledges a revocation when its time has come. All committed metadata has been applied.
-    pub(super) fn poll_grants(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let leads = cluster.replicas.leads(PartitionId::METADATA);
-        if !leads {
-            cluster.grants.applied.clear();
-            cluster.grants.expired = Offset::ZERO;
-        }
-        let requests = core::mem::take(&mut cluster.grants.requests);
-        if leads {
-            self.grant_as_controller(now, requests);
-        } else {
-            self.pass_lease_on(requests);
-        }
-        let grants = self.cluster.as_ref().filter(|_| leads).map(|cluster| &cluster.grants);
-        let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
-        self.controller.iter_mut().for_each(|controller| controller.set_paused(pause));
-        self.acknowledge_revocation(now, effects);
     }
 
     fn grant_as_controller(&mut self, now: Mono, requests: BTreeMap<NodeId, LeaseRequest>) {
@@ -169,20 +187,6 @@ impl ShardHost {
             // The node sends another request soon.
             let _ = links.send(first_shard(node), encode(Kind::LeaseGrant, &grant, []));
         }
-    }
-
-    fn acknowledge_revocation(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Some(grants) = self.cluster.as_ref().map(|cluster| &cluster.grants) else { return };
-        let Some((end, expired_at)) = grants.unacknowledged else { return };
-        if now < expired_at && lease_holders(self).any(|node| grants.may_lack(node, end)) {
-            return;
-        }
-        let Some(grants) = self.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
-        if now >= expired_at {
-            grants.expired = end;
-        }
-        grants.unacknowledged = None;
-        self.finish_change(effects);
     }
 }
 

@@ -18,6 +18,7 @@ use super::Cluster;
 use super::founding::named;
 use super::rollout::{self, SyncReports};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 
 /// Between two looks.
@@ -139,6 +140,105 @@ fn in_sync_words(catalog: &Catalog) -> Option<String> {
 }
 
 impl ShardHost {
+    /// Looks once a second what is wrong, and logs what has lasted.
+    pub(crate) fn watch_cluster(&mut self, now: Now) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + LOOKED_AT_EVERY) {
+            return;
+        }
+        cluster.watch.looked_at = Some(now.mono);
+        self.state.tell_time(now);
+        rollout::send_report(self);
+        let mut wrong = self.conditions();
+        let shard = self.state.identity.shard;
+        let (leaderless, under_replicated) = (self.state.leaderless(), self.state.under_replicated());
+        if leaderless > 0 {
+            wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_words(leaderless))));
+        }
+        if under_replicated > 0 {
+            let words = under_replicated_words(under_replicated, &self.state.nodes_behind());
+            wrong.push((Condition::UnderReplicated, format!("shard {shard}: {words}")));
+        }
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let (due, over) = cluster.watch.handle(now.mono, wrong);
+        due.iter().for_each(|words| warn!("{words}"));
+        if over > 0 && cluster.watch.standing.is_empty() {
+            info!("shard {shard}: all partitions have their leaders and copies again");
+        }
+    }
+
+    /// On shard 0: what concerns the whole cluster, apart from single connections.
+    fn conditions(&self) -> Vec<(Condition, String)> {
+        let is_concerned =
+            self.state.identity.shard == ShardId(0) && self.state.dismissed_problem().is_none();
+        let Some(cluster) = self.state.cluster.as_ref().filter(|_| is_concerned) else {
+            return Vec::new();
+        };
+        let quorum = self.state.lacks_quorum().map(|words| (Condition::NoQuorum, words));
+        let further = self.state.further_nodes().map(|words| (Condition::FurtherNodes, words));
+        let in_sync = in_sync_words(&self.state.catalog).map(|words| (Condition::InSyncMin, words));
+        let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
+            let off = cluster.watch.clock_off(node)?;
+            let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
+            let words = format!(
+                "the clock of node {node} is {span} {side} this one's: records are dated and expire by it; keep the clocks of \
+                 all nodes by NTP"
+            );
+            Some((Condition::Clock(node), words))
+        });
+        let shared = self.shared_kafka_addresses().into_iter();
+        let shared = shared.map(|(node, words)| (Condition::SharedAddress(node), words));
+        let endless = self.state.endless_moves().map(|words| (Condition::EndlessMoves, words));
+        quorum.into_iter().chain(further).chain(in_sync).chain(endless).chain(clocks).chain(shared).collect()
+    }
+
+    /// On shard 0: the nodes, and what is wrong between them.
+    pub(crate) fn describe_cluster(&self) -> ClusterDescription {
+        let here = NodeDescription {
+            node: self.state.identity.node,
+            address: String::new(),
+            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+            shards: self.state.identity.shards,
+            reachable: true,
+            kafka_address: self.written_kafka_address(self.state.identity.node),
+        };
+        let mut nodes = vec![here];
+        let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
+        problems.extend(self.state.lease_problem().into_iter().chain(self.auth_problems()));
+        problems.extend(self.conditions().into_iter().map(|(_, words)| words));
+        for status in self.state.links.iter().flat_map(|links| links.status()) {
+            let reachable = self.state.is_there(&status);
+            problems.extend(problem_of(&status, reachable));
+            nodes.push(NodeDescription {
+                node: status.node,
+                address: status.address.to_string(),
+                broker_version: status.software,
+                shards: status.shards,
+                reachable,
+                kafka_address: self.written_kafka_address(status.node),
+            });
+        }
+        let now = self.state.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
+        problems.extend(self.state.links.iter().filter_map(|links| links.stranger(now)));
+        if let Some(dismissed) = self.state.dismissed_problem() {
+            problems = vec![dismissed];
+        }
+        nodes.sort_by_key(|node| node.node);
+        let controller = match &self.state.cluster {
+            None => Some(self.state.identity.node),
+            Some(cluster) => cluster.leaders.of(PartitionId::METADATA),
+        };
+        ClusterDescription {
+            cluster_id: self.state.cluster_id(),
+            node: self.state.identity.node,
+            controller: controller.unwrap_or(NO_NODE),
+            nodes,
+            problems,
+        }
+    }
+}
+
+impl ShardState {
     /// Partitions that are led here and lack copies.
     pub(crate) fn under_replicated(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.under_replicated(&self.store))
@@ -167,57 +267,6 @@ impl ShardHost {
     /// By how much the clock of another node differs at most from this one's; only shard 0 is told of them.
     pub(crate) fn clock_difference_ms(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.watch.clock_difference_ms())
-    }
-
-    /// Looks once a second what is wrong, and logs what has lasted.
-    pub(crate) fn watch_cluster(&mut self, now: Now) {
-        let Some(cluster) = &mut self.cluster else { return };
-        if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + LOOKED_AT_EVERY) {
-            return;
-        }
-        cluster.watch.looked_at = Some(now.mono);
-        self.tell_time(now);
-        rollout::send_report(self);
-        let mut wrong = self.conditions();
-        let shard = self.identity.shard;
-        let (leaderless, under_replicated) = (self.leaderless(), self.under_replicated());
-        if leaderless > 0 {
-            wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_words(leaderless))));
-        }
-        if under_replicated > 0 {
-            let words = under_replicated_words(under_replicated, &self.nodes_behind());
-            wrong.push((Condition::UnderReplicated, format!("shard {shard}: {words}")));
-        }
-        let Some(cluster) = &mut self.cluster else { return };
-        let (due, over) = cluster.watch.handle(now.mono, wrong);
-        due.iter().for_each(|words| warn!("{words}"));
-        if over > 0 && cluster.watch.standing.is_empty() {
-            info!("shard {shard}: all partitions have their leaders and copies again");
-        }
-    }
-
-    /// On shard 0: what concerns the whole cluster, apart from single connections.
-    fn conditions(&self) -> Vec<(Condition, String)> {
-        let is_concerned = self.identity.shard == ShardId(0) && self.dismissed_problem().is_none();
-        let Some(cluster) = self.cluster.as_ref().filter(|_| is_concerned) else {
-            return Vec::new();
-        };
-        let quorum = self.lacks_quorum().map(|words| (Condition::NoQuorum, words));
-        let further = self.further_nodes().map(|words| (Condition::FurtherNodes, words));
-        let in_sync = in_sync_words(&self.catalog).map(|words| (Condition::InSyncMin, words));
-        let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
-            let off = cluster.watch.clock_off(node)?;
-            let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
-            let words = format!(
-                "the clock of node {node} is {span} {side} this one's: records are dated and expire by it; keep the clocks of \
-                 all nodes by NTP"
-            );
-            Some((Condition::Clock(node), words))
-        });
-        let shared = self.shared_kafka_addresses().into_iter();
-        let shared = shared.map(|(node, words)| (Condition::SharedAddress(node), words));
-        let endless = self.endless_moves().map(|words| (Condition::EndlessMoves, words));
-        quorum.into_iter().chain(further).chain(in_sync).chain(endless).chain(clocks).chain(shared).collect()
     }
 
     /// Whether another node is connected and says something.
@@ -289,51 +338,6 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: the nodes, and what is wrong between them.
-    pub(crate) fn describe_cluster(&self) -> ClusterDescription {
-        let here = NodeDescription {
-            node: self.identity.node,
-            address: String::new(),
-            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
-            shards: self.identity.shards,
-            reachable: true,
-            kafka_address: self.written_kafka_address(self.identity.node),
-        };
-        let mut nodes = vec![here];
-        let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
-        problems.extend(self.lease_problem().into_iter().chain(self.auth_problems()));
-        problems.extend(self.conditions().into_iter().map(|(_, words)| words));
-        for status in self.links.iter().flat_map(|links| links.status()) {
-            let reachable = self.is_there(&status);
-            problems.extend(problem_of(&status, reachable));
-            nodes.push(NodeDescription {
-                node: status.node,
-                address: status.address.to_string(),
-                broker_version: status.software,
-                shards: status.shards,
-                reachable,
-                kafka_address: self.written_kafka_address(status.node),
-            });
-        }
-        let now = self.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
-        problems.extend(self.links.iter().filter_map(|links| links.stranger(now)));
-        if let Some(dismissed) = self.dismissed_problem() {
-            problems = vec![dismissed];
-        }
-        nodes.sort_by_key(|node| node.node);
-        let controller = match &self.cluster {
-            None => Some(self.identity.node),
-            Some(cluster) => cluster.leaders.of(PartitionId::METADATA),
-        };
-        ClusterDescription {
-            cluster_id: self.cluster_id(),
-            node: self.identity.node,
-            controller: controller.unwrap_or(NO_NODE),
-            nodes,
-            problems,
-        }
-    }
-
     /// The cluster that this node belongs to; one that never had a peer is one by itself.
     pub(crate) fn cluster_id(&self) -> [u8; 16] {
         self.catalog.cluster().unwrap_or(self.identity.cluster_id)
@@ -362,7 +366,7 @@ pub(super) fn span(milliseconds: u64) -> String {
     }
 }
 
-impl ShardHost {
+impl ShardState {
     /// Nodes that lack copies of what is led here.
     pub(crate) fn nodes_behind(&self) -> Vec<NodeBehind> {
         self.cluster.as_ref().map_or_else(Vec::new, |cluster| cluster.replicas.behind(&self.store))

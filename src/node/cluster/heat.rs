@@ -10,7 +10,9 @@ use ringmain_wire::peer::{AskHeat, HEAT_VERSION, HeatTold};
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::{RequestNumber, ShardReport};
+use crate::hot::host::heat_here;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// A node that takes longer is not waited for. Health asks this too, and has to answer soon.
@@ -19,7 +21,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 impl ShardHost {
     /// Asks all shards of other nodes that can tell. Gives how many answers there will be.
     pub(crate) fn ask_heat(&mut self, number: RequestNumber) -> usize {
-        let Some(links) = &self.links else { return 0 };
+        let Some(links) = &self.state.links else { return 0 };
         let shards_of = |node| {
             (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
@@ -29,18 +31,11 @@ impl ShardHost {
         self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Heat(number))
     }
 
-    /// Other nodes of which not all shards are among those that were `heard`.
-    pub(crate) fn unheard_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
-        let Some(links) = &self.links else { return Vec::new() };
-        let count = |node| heard.iter().filter(|heat| heat.node == node).count();
-        links.others().filter(|&node| count(node) < usize::from(links.shards(node).unwrap_or(1))).collect()
-    }
-
     /// Another node asks.
     pub(super) fn handle_heat_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskHeat { request }) = frame::decode(frame.body) else { return };
-        let body = HeatTold { request, heat: self.heat_here() };
-        if let Some(links) = &mut self.links {
+        let body = HeatTold { request, heat: heat_here(self) };
+        if let Some(links) = &mut self.state.links {
             // Where the way back is lost, the other node has given the request up.
             let _ = links.send(from, encode(Kind::HeatTold, &body, []));
         }
@@ -55,9 +50,18 @@ impl ShardHost {
     /// The same of a request of this shard, or nothing has come of it.
     pub(super) fn handle_heat_told(&mut self, request: u64, heat: Option<ShardHeat>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
-        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
+        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
         if let Some(RemoteRequest::Heat(number)) = asked {
             self.handle_report(number, ShardReport::Heat(heat));
         }
+    }
+}
+
+impl ShardState {
+    /// Other nodes of which not all shards are among those that were `heard`.
+    pub(crate) fn unheard_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
+        let Some(links) = &self.links else { return Vec::new() };
+        let count = |node| heard.iter().filter(|heat| heat.node == node).count();
+        links.others().filter(|&node| count(node) < usize::from(links.shards(node).unwrap_or(1))).collect()
     }
 }

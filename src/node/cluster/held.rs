@@ -13,7 +13,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::Held;
 
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// Between two looks: deletions stay for far longer than that.
@@ -21,7 +21,7 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
 /// Partitions in one frame.
 const HELD_MAX: usize = 16_384;
 
-impl ShardHost {
+impl ShardState {
     /// Looks how far the copies are of partitions that are led here and compacted.
     pub(super) fn poll_held(&mut self, now: Mono) {
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.held_due <= now) else { return };

@@ -13,6 +13,7 @@ use ringmain_wire::peer::{AskReplicas, Replicas};
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::{RequestNumber, ShardReport};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
@@ -20,6 +21,36 @@ use crate::peer::{Kind, Peer, PeerFrame, encode};
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 impl ShardHost {
+    /// Asks all shards of other nodes for the same. Gives how many answers there will be.
+    pub(crate) fn ask_replicas(&mut self, number: RequestNumber, topic: TopicId) -> usize {
+        let Some(links) = &self.state.links else { return 0 };
+        let shards_of = |node| {
+            // The first one has the metadata.
+            let shards = links.shards(node).map_or(0, |all| if topic == TopicId::METADATA { 1 } else { all });
+            (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
+        };
+        let peers = links.others().flat_map(shards_of).collect();
+        let question = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
+        self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Replicas(number))
+    }
+
+    /// Another node has answered.
+    pub(super) fn handle_replicas_report(&mut self, frame: &PeerFrame<'_>) {
+        let Ok(Replicas { request, partitions }) = frame::decode(frame.body) else { return };
+        self.handle_relayed(request, Relayed::Replicas(partitions));
+    }
+
+    /// The same of a request of this shard.
+    pub(super) fn handle_replicas_told(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
+        let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
+        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
+        if let Some(RemoteRequest::Replicas(number)) = asked {
+            self.handle_report(number, ShardReport::Replicas(partitions));
+        }
+    }
+}
+
+impl ShardState {
     /// Partitions of a topic that this shard leads, with their replicas.
     pub(crate) fn replicas_here(&self, topic: TopicId) -> Vec<PartitionReplicas> {
         if topic == TopicId::METADATA {
@@ -51,19 +82,6 @@ impl ShardHost {
         })
     }
 
-    /// Asks all shards of other nodes for the same. Gives how many answers there will be.
-    pub(crate) fn ask_replicas(&mut self, number: RequestNumber, topic: TopicId) -> usize {
-        let Some(links) = &self.links else { return 0 };
-        let shards_of = |node| {
-            // The first one has the metadata.
-            let shards = links.shards(node).map_or(0, |all| if topic == TopicId::METADATA { 1 } else { all });
-            (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
-        };
-        let peers = links.others().flat_map(shards_of).collect();
-        let question = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
-        self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Replicas(number))
-    }
-
     /// Another node asks.
     pub(super) fn handle_replicas_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskReplicas { request, topic }) = frame::decode(frame.body) else { return };
@@ -71,21 +89,6 @@ impl ShardHost {
         if let Some(links) = &mut self.links {
             // Where the way back is lost, the other node has given the request up.
             let _ = links.send(from, encode(Kind::Replicas, &body, []));
-        }
-    }
-
-    /// Another node has answered.
-    pub(super) fn handle_replicas_report(&mut self, frame: &PeerFrame<'_>) {
-        let Ok(Replicas { request, partitions }) = frame::decode(frame.body) else { return };
-        self.handle_relayed(request, Relayed::Replicas(partitions));
-    }
-
-    /// The same of a request of this shard.
-    pub(super) fn handle_replicas_told(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
-        let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
-        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
-        if let Some(RemoteRequest::Replicas(number)) = asked {
-            self.handle_report(number, ShardReport::Replicas(partitions));
         }
     }
 

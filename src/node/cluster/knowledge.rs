@@ -9,6 +9,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
 /// What is known here of a topic by its name.
@@ -32,6 +33,18 @@ impl Knowledge {
 }
 
 impl ShardHost {
+    /// A topic by its name. None while the name may stand for another topic elsewhere: the client is then told to try again.
+    pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
+        self.state.catalog.by_name(name).filter(|_| !self.state.knowledge().is_stale())
+    }
+
+    /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests get what this node has: metrics go on.
+    pub(crate) fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
+        if from.is_node_itself { self.state.catalog.by_name(name) } else { self.topic_named(name) }
+    }
+}
+
+impl ShardState {
     /// How far the topics that are known here may be relied on.
     pub(crate) fn knowledge(&self) -> Knowledge {
         let Some(cluster) = &self.cluster else { return Knowledge::Recent };
@@ -46,16 +59,6 @@ impl ShardHost {
         } else {
             Knowledge::Behind
         }
-    }
-
-    /// A topic by its name. None while the name may stand for another topic elsewhere: the client is then told to try again.
-    pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
-        self.catalog.by_name(name).filter(|_| !self.knowledge().is_stale())
-    }
-
-    /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests get what this node has: metrics go on.
-    pub(crate) fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
-        if from.is_node_itself { self.catalog.by_name(name) } else { self.topic_named(name) }
     }
 
     /// Time passes for what is known here.

@@ -10,6 +10,7 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 
 use super::Cluster;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 
 /// So many deleted topics are remembered.
@@ -76,6 +77,38 @@ impl Leaders {
 }
 
 impl ShardHost {
+    /// Another shard of this node has learnt who leads its partitions.
+    pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
+        self.groups.note_moved();
+        self.transactions.note_moved();
+        if let Some(cluster) = &mut self.state.cluster {
+            changes.iter().for_each(|change| cluster.leaders.note(change));
+        }
+    }
+
+    /// Tells all shards of this node what the copies of this one have learnt.
+    pub(super) fn poll_leaders(&mut self) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let mut changes: Vec<LeaderChange> = core::iter::from_fn(|| cluster.replicas.poll_change()).collect();
+        let announced = core::mem::take(&mut cluster.announcements.leaders);
+        if changes.is_empty() && announced.is_empty() {
+            return;
+        }
+        self.state.announce(&changes);
+        changes.extend(announced);
+        let Some(cluster) = &mut self.state.cluster else { return };
+        changes.iter().for_each(|change| cluster.leaders.note(change));
+        self.groups.note_moved();
+        self.transactions.note_moved();
+        let others =
+            (0..self.state.identity.shards).map(ShardId).filter(|&shard| shard != self.state.identity.shard);
+        for to in others {
+            self.peers.metadata_post.push(to, MetadataPost::Leaders { changes: changes.clone() });
+        }
+    }
+}
+
+impl ShardState {
     /// Who leads a partition and since which epoch, if that is known.
     pub(crate) fn leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
         self.leader_among(id, &self.catalog.copies(id))
@@ -179,15 +212,6 @@ impl ShardHost {
         nodes.filter(|node| node.connected == 0).count() as u64
     }
 
-    /// Another shard of this node has learnt who leads its partitions.
-    pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
-        self.groups.note_moved();
-        self.transactions.note_moved();
-        if let Some(cluster) = &mut self.cluster {
-            changes.iter().for_each(|change| cluster.leaders.note(change));
-        }
-    }
-
     /// This shard has applied all that was decided before the controller was heard.
     pub(crate) fn note_current(&mut self) {
         if let Some(cluster) = &mut self.cluster {
@@ -195,26 +219,6 @@ impl ShardHost {
             for (id, leader) in cluster.held_back.take().into_iter().flatten() {
                 cluster.replicas.ask_again(id, leader);
             }
-        }
-    }
-
-    /// Tells all shards of this node what the copies of this one have learnt.
-    pub(super) fn poll_leaders(&mut self) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let mut changes: Vec<LeaderChange> = core::iter::from_fn(|| cluster.replicas.poll_change()).collect();
-        let announced = core::mem::take(&mut cluster.announcements.leaders);
-        if changes.is_empty() && announced.is_empty() {
-            return;
-        }
-        self.announce(&changes);
-        changes.extend(announced);
-        let Some(cluster) = &mut self.cluster else { return };
-        changes.iter().for_each(|change| cluster.leaders.note(change));
-        self.groups.note_moved();
-        self.transactions.note_moved();
-        let others = (0..self.identity.shards).map(ShardId).filter(|&shard| shard != self.identity.shard);
-        for to in others {
-            self.peers.metadata_post.push(to, MetadataPost::Leaders { changes: changes.clone() });
         }
     }
 }
@@ -239,7 +243,7 @@ mod tests {
     /// One turn of a shard that gets mail from the other one, and what it sends there.
     fn turn(host: &mut ShardHost, mail: Vec<Mail>) -> Vec<Mail> {
         let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(1_800_000_000_000) };
-        let from = ShardId(1 - host.identity.shard.get());
+        let from = ShardId(1 - host.state.identity.shard.get());
         let mut effects = Vec::new();
         for mail in mail {
             host.handle(now, Event::Mail { from, mail }, &mut effects);
@@ -266,7 +270,7 @@ mod tests {
             // Each election ends in a turn of its own.
             let change =
                 LeaderChange { partition: partition(index), epoch: LeaderEpoch(2), leader: Some(NodeId(2)) };
-            here.cluster.as_mut().unwrap().announcements.leaders.push(change);
+            here.state.cluster.as_mut().unwrap().announcements.leaders.push(change);
             queue.extend(turn(&mut here, Vec::new()));
         }
         assert!(queue.len() <= QUEUE_ROOM, "{} messages for {QUEUE_ROOM} places", queue.len());
@@ -274,7 +278,7 @@ mod tests {
             let answers = turn(&mut busy, core::mem::take(&mut queue));
             queue = turn(&mut here, answers);
         }
-        let leaders = &busy.cluster.as_ref().unwrap().leaders;
+        let leaders = &busy.state.cluster.as_ref().unwrap().leaders;
         assert!((0..PARTITIONS).all(|index| leaders.of(partition(index)) == Some(NodeId(2))));
     }
 
@@ -306,9 +310,9 @@ mod tests {
             replication_factor: 1,
             configs: Vec::new(),
         };
-        host.catalog.apply(&create);
+        host.state.catalog.apply(&create);
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
-        host.store.create(partition);
+        host.state.store.create(partition);
         let part = FetchPart {
             isolation: ringmain_shard::partition::Isolation::Committed,
             partition,
@@ -318,8 +322,9 @@ mod tests {
             from_leader: true,
         };
         // Whether records are taken here, and whether they are read here.
-        let serves =
-            |host: &ShardHost| (host.led_elsewhere(partition), host.readable(&part).map(Partition::id));
+        let serves = |host: &ShardHost| {
+            (host.state.led_elsewhere(partition), host.state.readable(&part).map(Partition::id))
+        };
         assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it runs alone, as far as it knows");
         let controller =
             LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(4), leader: Some(NodeId(2)) };
@@ -327,7 +332,7 @@ mod tests {
         let nobodys = Reason::NotLeader;
         assert_eq!(serves(&host), (Err(nobodys), Err(nobodys)), "the topic may be another node's");
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-        host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
         assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it is this one's");
     }
 }

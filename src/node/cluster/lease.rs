@@ -19,6 +19,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
@@ -108,6 +109,65 @@ impl Lease {
 }
 
 impl ShardHost {
+    /// Keeps the lease alive. Runs in every turn, after the committed metadata has been applied.
+    pub(super) fn poll_lease(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let is_implied = self.state.follows_older_controller();
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.lease.handle_time(now);
+        if is_implied {
+            cluster.lease.extend(now + LEASE);
+        }
+        if self.state.identity.shard != ShardId(0) {
+            return;
+        }
+        let controller = cluster.leaders.of(PartitionId::METADATA);
+        let basis = (controller, cluster.grants.revoked, cluster.leaders.are_current());
+        let renewal = &cluster.lease.renewal;
+        if now >= renewal.due || basis != renewal.basis {
+            let pause = if cluster.lease.remaining().is_some() { RENEW_EVERY } else { HEARTBEAT_EVERY };
+            (cluster.lease.renewal.due, cluster.lease.renewal.basis) = (now + pause, basis);
+            self.poll_auth(effects);
+            self.state.renew_lease(now, controller);
+            self.note_whether_alone(now, controller);
+        }
+        self.poll_grants(now, effects);
+        self.publish_lease();
+    }
+
+    fn note_whether_alone(&mut self, now: Mono, controller: Option<NodeId>) {
+        // An operator who bypasses logins has taken charge of this node, and may have to get records out of it.
+        let is_down = controller.is_none()
+            && (self.access.login_desk.logins.is_bypassed || self.state.is_majority_down());
+        let Some(Lease { status, renewal, .. }) =
+            self.state.cluster.as_mut().map(|cluster| &mut cluster.lease)
+        else {
+            return;
+        };
+        renewal.majority_down_since = is_down.then(|| renewal.majority_down_since.unwrap_or(now));
+        status.is_alone = renewal.majority_down_since.is_some_and(|since| now >= since + ALONE_AFTER);
+    }
+
+    fn publish_lease(&mut self) {
+        let Some(cluster) = self.state.cluster.as_mut().filter(|_| self.life.is_serving()) else { return };
+        let status = LeaseStatus { demand: self.access.login_desk.logins.demand, ..cluster.lease.status };
+        if core::mem::replace(&mut cluster.lease.renewal.published, status) != status {
+            for shard in 1..self.state.identity.shards {
+                self.peers.metadata_post.push(ShardId(shard), MetadataPost::Lease(status));
+            }
+        }
+    }
+
+    /// Shard 0 has published the lease.
+    pub(crate) fn handle_lease_status(&mut self, status: LeaseStatus, effects: &mut Effects<Mail>) {
+        self.enforce_logins(status.demand, effects);
+        if let Some(Lease { status: own, .. }) = self.state.cluster.as_mut().map(|cluster| &mut cluster.lease)
+        {
+            *own = LeaseStatus { until: own.until.max(status.until), ..status };
+        }
+    }
+}
+
+impl ShardState {
     /// Whether this shard knows every revocation that was acknowledged. A node without a cluster always does.
     pub(crate) fn has_lease(&self) -> bool {
         let Some(cluster) = &self.cluster else { return true };
@@ -122,31 +182,6 @@ impl ShardHost {
         let version = |node| self.links.as_ref().map_or(0, |links| links.version(node));
         let controller = cluster.leaders.of(PartitionId::METADATA);
         controller.is_none_or(|node| node != self.identity.node && version(node) < SAFEGUARDS_VERSION)
-    }
-
-    /// Keeps the lease alive. Runs in every turn, after the committed metadata has been applied.
-    pub(super) fn poll_lease(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let is_implied = self.follows_older_controller();
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.lease.handle_time(now);
-        if is_implied {
-            cluster.lease.extend(now + LEASE);
-        }
-        if self.identity.shard != ShardId(0) {
-            return;
-        }
-        let controller = cluster.leaders.of(PartitionId::METADATA);
-        let basis = (controller, cluster.grants.revoked, cluster.leaders.are_current());
-        let renewal = &cluster.lease.renewal;
-        if now >= renewal.due || basis != renewal.basis {
-            let pause = if cluster.lease.remaining().is_some() { RENEW_EVERY } else { HEARTBEAT_EVERY };
-            (cluster.lease.renewal.due, cluster.lease.renewal.basis) = (now + pause, basis);
-            self.poll_auth(effects);
-            self.renew_lease(now, controller);
-            self.note_whether_alone(now, controller);
-        }
-        self.poll_grants(now, effects);
-        self.publish_lease();
     }
 
     fn renew_lease(&mut self, now: Mono, controller: Option<NodeId>) {
@@ -192,17 +227,6 @@ impl ShardHost {
         is_needed && cluster.lease.was_held() && log.end() == cluster.applied
     }
 
-    fn note_whether_alone(&mut self, now: Mono, controller: Option<NodeId>) {
-        // An operator who bypasses logins has taken charge of this node, and may have to get records out of it.
-        let is_down = controller.is_none() && (self.login_desk.logins.is_bypassed || self.is_majority_down());
-        let Some(Lease { status, renewal, .. }) = self.cluster.as_mut().map(|cluster| &mut cluster.lease)
-        else {
-            return;
-        };
-        renewal.majority_down_since = is_down.then(|| renewal.majority_down_since.unwrap_or(now));
-        status.is_alone = renewal.majority_down_since.is_some_and(|since| now >= since + ALONE_AFTER);
-    }
-
     /// Whether the other voters that may be running with their data are no majority. A silent node may be: the fault may be the network's.
     fn is_majority_down(&self) -> bool {
         let Some(cluster) = &self.cluster else { return false };
@@ -232,24 +256,6 @@ impl ShardHost {
         if is_from_controller {
             lease.renewal.is_pending = false;
             lease.renewal.confirmed = lease.renewal.confirmed.max(Some(request.applied));
-        }
-    }
-
-    fn publish_lease(&mut self) {
-        let Some(cluster) = self.cluster.as_mut().filter(|_| self.life.is_serving()) else { return };
-        let status = LeaseStatus { demand: self.login_desk.logins.demand, ..cluster.lease.status };
-        if core::mem::replace(&mut cluster.lease.renewal.published, status) != status {
-            for shard in 1..self.identity.shards {
-                self.peers.metadata_post.push(ShardId(shard), MetadataPost::Lease(status));
-            }
-        }
-    }
-
-    /// Shard 0 has published the lease.
-    pub(crate) fn handle_lease_status(&mut self, status: LeaseStatus, effects: &mut Effects<Mail>) {
-        self.enforce_logins(status.demand, effects);
-        if let Some(Lease { status: own, .. }) = self.cluster.as_mut().map(|cluster| &mut cluster.lease) {
-            *own = LeaseStatus { until: own.until.max(status.until), ..status };
         }
     }
 }

@@ -8,11 +8,45 @@ use ringmain_shard::time::Mono;
 
 use super::knowledge::Knowledge;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
 /// How long Kafka clients wait: far longer than a node needs to learn of all topics where a majority is there.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl ShardHost {
+    /// Lets those go on who waited, once all topics are known. Who has waited for too long is disconnected, and asks another node.
+    pub(crate) fn poll_listings(&mut self, now: Mono) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.replicas.forget_pause(now);
+        self.state.note_age(now);
+        let is_behind = self.state.caught_up_by(now, KNOWN_WITHIN).is_some();
+        let Some(cluster) = &mut self.state.cluster else { return };
+        if !is_behind {
+            self.clients.resumed.extend(core::mem::take(&mut cluster.namings).into_keys());
+        }
+        if cluster.listings.is_empty() {
+            return;
+        }
+        let knows_all = self.state.refuse_to_list().is_none();
+        let Some(cluster) = &mut self.state.cluster else { return };
+        if knows_all {
+            self.clients.resumed.extend(core::mem::take(&mut cluster.listings).into_keys());
+            return;
+        }
+        for (id, _) in cluster.listings.extract_if(.., |_, due| *due <= now) {
+            if let Some(connection) = self.clients.connections.get_mut(&id) {
+                tracing::debug!(
+                    ?id,
+                    "a Kafka connection is closed: this node still does not know all topics"
+                );
+                connection.close();
+                self.clients.touched.push(id);
+            }
+        }
+    }
+}
+
+impl ShardState {
     /// Why this node does not say which topics there are; none where it can. One that is left alone says which there were when it
     /// last heard a controller, and one that ran alone and waits for its first peers has all that there are.
     pub(crate) fn refuse_to_list(&self) -> Option<Refusal> {
@@ -45,36 +79,5 @@ impl ShardHost {
             cluster.namings.insert(connection, due);
         }
         due.is_some()
-    }
-
-    /// Lets those go on who waited, once all topics are known. Who has waited for too long is disconnected, and asks another node.
-    pub(crate) fn poll_listings(&mut self, now: Mono) {
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.replicas.forget_pause(now);
-        self.note_age(now);
-        let is_behind = self.caught_up_by(now, KNOWN_WITHIN).is_some();
-        let Some(cluster) = &mut self.cluster else { return };
-        if !is_behind {
-            self.resumed.extend(core::mem::take(&mut cluster.namings).into_keys());
-        }
-        if cluster.listings.is_empty() {
-            return;
-        }
-        let knows_all = self.refuse_to_list().is_none();
-        let Some(cluster) = &mut self.cluster else { return };
-        if knows_all {
-            self.resumed.extend(core::mem::take(&mut cluster.listings).into_keys());
-            return;
-        }
-        for (id, _) in cluster.listings.extract_if(.., |_, due| *due <= now) {
-            if let Some(connection) = self.connections.get_mut(&id) {
-                tracing::debug!(
-                    ?id,
-                    "a Kafka connection is closed: this node still does not know all topics"
-                );
-                connection.close();
-                self.touched.push(id);
-            }
-        }
     }
 }

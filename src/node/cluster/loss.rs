@@ -15,6 +15,7 @@ use tracing::warn;
 
 use super::founding::{Founding, named};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 
 /// When the metadata has had a leader for so long, partitions have theirs if they can, and it names all disks that are new.
@@ -73,24 +74,18 @@ impl Founding {
 }
 
 impl ShardHost {
-    /// On shard 0: other members that have another disk than the cluster knows.
-    pub(super) fn replaced_members(&self) -> Vec<NodeId> {
-        let founding = self.cluster.as_ref().and_then(|cluster| cluster.founding.as_ref());
-        let Some(founding) = founding else { return Vec::new() };
-        let is_replaced = |member: &&ReplicaId| {
-            member.node != self.identity.node
-                && founding.copy(member.node).is_some_and(|copy| copy != **member)
-        };
-        self.catalog.members().iter().filter(is_replaced).map(|member| member.node).collect()
-    }
-
     /// On shard 0: goes on without lost disks if people accept that.
     pub(super) fn poll_loss(&mut self) {
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.state.cluster else { return };
         let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
         let (given, remedy) = (accepted.words(), accepted.remedy());
         let is_replaced = |voter: &ReplicaId| founding.copy(voter.node).is_some_and(|copy| copy != *voter);
-        cluster.replicas.resign_without(cluster.now, PartitionId::METADATA, is_replaced, &mut self.store);
+        cluster.replicas.resign_without(
+            cluster.now,
+            PartitionId::METADATA,
+            is_replaced,
+            &mut self.state.store,
+        );
         // This node may have been the controller until just now.
         let leads_on =
             |node: NodeId| node != cluster.me.node || cluster.replicas.leads(PartitionId::METADATA);
@@ -100,45 +95,47 @@ impl ShardHost {
         // What a node has said before it stopped says nothing of the disk with which it starts next.
         let is_there =
             |member: &ReplicaId| member.node == cluster.me.node || cluster.replicas.is_heard(member.node);
-        let members = self.catalog.members();
+        let members = self.state.catalog.members();
         if members.is_empty() || !members.iter().all(is_there) {
             return;
         }
         if !founding.is_last(members) {
             let Some(heirs) = founding.heirs(members) else { return };
-            if cluster.replicas.inherit(cluster.now, PartitionId::METADATA, heirs, &self.store) {
+            if cluster.replicas.inherit(cluster.now, PartitionId::METADATA, heirs, &self.state.store) {
                 warn!(
                     "most disks with the metadata of the cluster are lost, and {given}: this node goes on with what it has, unless \
                      another one has more, which this log names then; if there is still no controller after a minute, run \
                      `cluster recover`"
                 );
-                self.note_recovery();
+                self.state.note_recovery();
             }
             return;
         }
         cluster.accepts_loss = None;
         warn!("all other nodes have new disks, and {given}: this one goes on with what it has{remedy}");
-        self.note_recovery();
-        for shard in 1..self.identity.shards {
+        self.state.note_recovery();
+        for shard in 1..self.state.identity.shards {
             self.peers.metadata_post.push(ShardId(shard), MetadataPost::Forgo);
         }
-        self.forgo_lost_copies();
+        self.state.forgo_lost_copies();
     }
 
     /// On shard 0: the metadata has a leader. Partitions may have lost their majorities all the same.
     fn poll_lost_partitions(&mut self, accepted: Acceptance) {
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.state.cluster else { return };
         let due = *cluster.loss_due.get_or_insert(cluster.now + SETTLES_WITHIN);
         if cluster.now < due || !cluster.leaders.are_current() {
             return;
         }
         // What is lost later on, nobody has accepted.
         cluster.accepts_loss = None;
-        let (here, leaders) = (self.identity.node, &cluster.leaders);
+        let (here, leaders) = (self.state.identity.node, &cluster.leaders);
         let is_orphan = |id: PartitionId| {
-            leaders.of(id).is_none() && self.catalog.is_replicated(id) && self.catalog.has_copy(here, id)
+            leaders.of(id).is_none()
+                && self.state.catalog.is_replicated(id)
+                && self.state.catalog.has_copy(here, id)
         };
-        let lacks_leader = self.catalog.topics().flat_map(|topic| topic.partition_ids()).any(is_orphan);
+        let lacks_leader = self.state.catalog.topics().flat_map(|topic| topic.partition_ids()).any(is_orphan);
         if !lacks_leader && accepted == Acceptance::Command {
             return;
         }
@@ -149,11 +146,24 @@ impl ShardHost {
             );
         }
         warn!("{}, and partitions of this node have no leader{}", accepted.words(), accepted.remedy());
-        self.note_recovery();
-        for shard in 1..self.identity.shards {
+        self.state.note_recovery();
+        for shard in 1..self.state.identity.shards {
             self.peers.metadata_post.push(ShardId(shard), MetadataPost::Inherit);
         }
-        self.inherit_partitions();
+        self.state.inherit_partitions();
+    }
+}
+
+impl ShardState {
+    /// On shard 0: other members that have another disk than the cluster knows.
+    pub(super) fn replaced_members(&self) -> Vec<NodeId> {
+        let founding = self.cluster.as_ref().and_then(|cluster| cluster.founding.as_ref());
+        let Some(founding) = founding else { return Vec::new() };
+        let is_replaced = |member: &&ReplicaId| {
+            member.node != self.identity.node
+                && founding.copy(member.node).is_some_and(|copy| copy != **member)
+        };
+        self.catalog.members().iter().filter(is_replaced).map(|member| member.node).collect()
     }
 
     /// Partitions of this shard without a leader go on with the copies that are left, if most disks with one are lost. People are told what
@@ -266,7 +276,7 @@ mod tests {
             copy: 7,
             has_data: is_member,
         };
-        let founding = host.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()).unwrap();
+        let founding = host.state.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()).unwrap();
         founding.heard.insert(NodeId(node), standing);
     }
 
@@ -277,18 +287,18 @@ mod tests {
             let cluster = Cluster::new(&this(), [2, 3].into_iter().map(NodeId), 1);
             // What it has to say to them is lost.
             let host = host.linked(Links::new(this(), Vec::new()));
-            ShardHost { cluster: Some(cluster), ..host }.with_loss_accepted(accepts_loss)
+            host.in_cluster(cluster).with_loss_accepted(accepts_loss)
         });
         node.apply(&founded());
         let host = node.shard_mut(0);
-        host.store.create_replica(PartitionId::METADATA);
-        let cluster = host.cluster.as_mut().unwrap();
+        host.state.store.create_replica(PartitionId::METADATA);
+        let cluster = host.state.cluster.as_mut().unwrap();
         let (now, me) = (cluster.now, cluster.me);
-        cluster.replicas.add(now, &host.store, PartitionId::METADATA, me, Voters(members()));
+        cluster.replicas.add(now, &host.state.store, PartitionId::METADATA, me, Voters(members()));
         hear(host, 2, false);
         hear(host, 3, has_other_member);
         if are_there {
-            let replicas = &mut host.cluster.as_mut().unwrap().replicas;
+            let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;
             for node in [2, 3].map(NodeId) {
                 replicas.handle_heard(now, Peer { node, shard: ShardId(0) });
             }
@@ -311,7 +321,7 @@ mod tests {
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this(), [NodeId(2)].into_iter(), 1);
             let host = host.linked(Links::new(this(), Vec::new()));
-            ShardHost { cluster: Some(cluster), ..host }.with_loss_accepted(accepts_loss)
+            host.in_cluster(cluster).with_loss_accepted(accepts_loss)
         });
         let members = |disk| Change::Members {
             cluster: [1; 16],
@@ -333,10 +343,10 @@ mod tests {
         let controller =
             LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(4), leader: Some(NodeId(2)) };
         node.shard_mut(0).note_leaders(&[controller]);
-        node.shard_mut(0).note_current();
+        node.shard_mut(0).state.note_current();
         for _ in 0..100 {
             let (now, host) = (node.now.mono, node.shard_mut(0));
-            let replicas = &mut host.cluster.as_mut().unwrap().replicas;
+            let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;
             let peer = Peer { node: NodeId(2), shard: ShardId(0) };
             if is_there {
                 replicas.handle_heard(now, peer);
@@ -345,11 +355,11 @@ mod tests {
             for (epoch, is_real) in [(LeaderEpoch(known.get() + 1), false), (known, true)] {
                 let body = Body::Voted { granted: true, is_real };
                 let message = Message { partition: id, epoch, from: copy(2, 7), body };
-                replicas.handle_message::<Mail>(now, peer, message, &mut host.store, &mut Vec::new());
+                replicas.handle_message::<Mail>(now, peer, message, &mut host.state.store, &mut Vec::new());
             }
             node.pass(Duration::from_millis(100));
         }
-        node.shard(0).cluster.as_ref().unwrap().replicas.leads(id)
+        node.shard(0).state.cluster.as_ref().unwrap().replicas.leads(id)
     }
 
     #[test]
@@ -365,7 +375,7 @@ mod tests {
         let peer = |node| PeerAddress { node: NodeId(node), host: "broker".to_owned(), port: 1 };
         let links = Links::new(this(), vec![peer(2), peer(3)]);
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(links);
-        host.catalog.apply(&founded());
+        host.state.catalog.apply(&founded());
         let problems = |host: &ShardHost| host.describe_cluster().problems.join("\n");
         let told = problems(&host);
         assert!(told.contains("no quorum: 1 of 3 nodes can be reached, "), "{told}");
@@ -381,7 +391,7 @@ mod tests {
         );
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this(), vec![peer(2)]));
         let members = vec![copy(1, 0), copy(2, 5)];
-        host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
         let told = problems(&host);
         assert!(told.contains(" until node 2 can be reached again"), "{told}");
     }

@@ -15,6 +15,7 @@ use super::Cluster;
 use super::grants::is_revocation;
 use super::lease::LEASE;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::metadata::post::MetadataPost;
 
@@ -35,12 +36,12 @@ pub(super) struct Decided {
 impl ShardHost {
     /// Takes up the copies that this node had when it stopped.
     pub(super) fn begin_copies(&mut self) {
-        let is_first = self.identity.shard == ShardId(0);
-        let log = self.store.partition(PartitionId::METADATA);
-        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.lease.starts_valid) {
+        let is_first = self.state.identity.shard == ShardId(0);
+        let log = self.state.store.partition(PartitionId::METADATA);
+        if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.lease.starts_valid) {
             cluster.lease.extend(cluster.now + LEASE);
         }
-        if let Some(cluster) = &mut self.cluster
+        if let Some(cluster) = &mut self.state.cluster
             && is_first
             && let Some(log) = log
         {
@@ -50,50 +51,131 @@ impl ShardHost {
             if log.is_replicated() {
                 let id = PartitionId::METADATA;
                 // Who founded the cluster and stopped before its log says who votes is still the only one who does.
-                let founds = log.voters().is_none() && log.vote().candidate == Some(self.identity.node);
+                let founds = log.voters().is_none() && log.vote().candidate == Some(self.state.identity.node);
                 let initial = if founds { Voters(vec![cluster.me]) } else { Voters::default() };
-                cluster.replicas.add(cluster.now, &self.store, id, cluster.me, initial);
+                cluster.replicas.add(cluster.now, &self.state.store, id, cluster.me, initial);
             }
         }
-        self.share_throttle();
-        let topics: Vec<_> = self.catalog.topics().map(|topic| topic.id).collect();
+        self.state.share_throttle();
+        let topics: Vec<_> = self.state.catalog.topics().map(|topic| topic.id).collect();
         for topic in topics {
-            let partitions = self.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
+            let partitions =
+                self.state.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
             partitions.collect::<Vec<_>>().into_iter().for_each(|id| self.take_up(id));
-            self.set_limits(topic);
+            self.state.set_limits(topic);
         }
-        self.want_members();
-        self.ask_for_level();
+        self.state.want_members();
+        self.state.ask_for_level();
         // No peer is connected yet, so there is nothing to close.
-        self.guard_peer_port(self.login_desk.logins.demand, &mut Effects::new());
+        self.state.guard_peer_port(self.access.login_desk.logins.demand, &mut Effects::new());
     }
 
     /// A partition exists: this shard has a copy of it, the only one, or none.
     pub(crate) fn take_up(&mut self, id: PartitionId) {
-        if self.owner(id) != self.identity.shard {
+        if self.state.owner(id) != self.state.identity.shard {
             return;
         }
-        if self.catalog.placed(id).is_some() {
+        if self.state.catalog.placed(id).is_some() {
             return self.take_up_moved(id);
         }
-        let copies = self.catalog.copies(id);
-        let is_here = copies.contains(&self.identity.node);
-        let is_new = self.store.partition(id).is_none();
+        let copies = self.state.catalog.copies(id);
+        let is_here = copies.contains(&self.state.identity.node);
+        let is_new = self.state.store.partition(id).is_none();
         if copies.is_empty() || is_here && copies.len() == 1 {
-            self.store.create(id);
+            self.state.store.create(id);
         } else {
-            let Some(cluster) = self.cluster.as_mut().filter(|_| is_here) else { return };
-            self.store.create_replica(id);
-            cluster.replicas.add(cluster.now, &self.store, id, cluster.me, self.catalog.first_voters(id));
-            self.want_copies(id);
+            let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_here) else { return };
+            self.state.store.create_replica(id);
+            cluster.replicas.add(
+                cluster.now,
+                &self.state.store,
+                id,
+                cluster.me,
+                self.state.catalog.first_voters(id),
+            );
+            self.state.want_copies(id);
         }
         if is_new && is_here {
             // A start that finds an older log damaged would else take it for one that has lost all it had: the epoch in which a
             // cluster creates something is no generation of this node.
-            self.store.log_committed(id);
+            self.state.store.log_committed(id);
         }
     }
 
+    /// On shard 0: applies what is committed and not applied yet, below `upto`.
+    pub(crate) fn apply_metadata(&mut self, upto: Offset, effects: &mut Effects<Mail>) {
+        let Some(log) = self.state.store.partition(PartitionId::METADATA).filter(|log| log.is_replicated())
+        else {
+            return;
+        };
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let upto = upto.min(log.high_watermark());
+        if cluster.applied >= upto {
+            return;
+        }
+        let batches = log.tail().from(cluster.applied).take_while(|batch| batch.next_offset <= upto);
+        let (mut changes, mut applied) = (Vec::new(), cluster.applied);
+        for batch in batches {
+            applied = batch.next_offset;
+            let Ok(mut records) = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX) else { continue };
+            while let Some(Ok(record)) = records.next() {
+                match Change::decode(record.value.unwrap_or_default()) {
+                    Ok(change) => {
+                        if is_revocation(&change) {
+                            cluster.grants.inherit(applied, cluster.now);
+                        }
+                        changes.push((record.timestamp, change));
+                    }
+                    Err(error) => warn!(
+                        "skipped {error} in the metadata log: this node may lack topics or settings; run the release of the other nodes \
+                         on it"
+                    ),
+                }
+            }
+        }
+        cluster.applied = applied;
+        cluster.is_changing = false;
+        changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
+        for shard in (1..self.state.identity.shards).filter(|_| !changes.is_empty()) {
+            let line = MetadataPost::Follow { changes: changes.clone() };
+            self.peers.metadata_post.push(ShardId(shard), line);
+        }
+        self.poll_metadata_post(effects);
+        self.tell_decided(effects);
+    }
+
+    /// On shard 0: lets all shards know when what was decided before the controller was heard is applied. They read it behind that.
+    pub(super) fn poll_current(&mut self) {
+        let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.leaders.are_current())
+        else {
+            return;
+        };
+        if cluster.leaders.of(PartitionId::METADATA).is_none() {
+            return;
+        }
+        let decided = cluster.replicas.committed_by_leader(PartitionId::METADATA, &self.state.store);
+        if decided.is_none_or(|decided| cluster.applied < decided) {
+            return;
+        }
+        self.state.note_current();
+        for shard in 1..self.state.identity.shards {
+            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Current);
+        }
+    }
+
+    /// Tells what another node's controller decided, as far as its metadata is here.
+    pub(super) fn tell_decided(&mut self, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        let applied = cluster.applied;
+        let due: Vec<Decided> =
+            cluster.decided.extract_if(.., |decided| decided.metadata <= applied).collect();
+        for Decided { origin, decision, .. } in due {
+            self.tell_decision(origin, decision, effects);
+        }
+    }
+}
+
+impl ShardState {
     /// Topics from before the cluster was founded have their one copy on its founder. A node that learns of a topic before it
     /// learns that has opened its partitions, which are empty and in the way of reading them there.
     pub(crate) fn leave_to_founder(&mut self, effects: &mut Effects<Mail>) {
@@ -148,76 +230,6 @@ impl ShardHost {
             cluster.is_changing = outcome == ProduceOutcome::Waiting;
         }
     }
-
-    /// On shard 0: applies what is committed and not applied yet, below `upto`.
-    pub(crate) fn apply_metadata(&mut self, upto: Offset, effects: &mut Effects<Mail>) {
-        let Some(log) = self.store.partition(PartitionId::METADATA).filter(|log| log.is_replicated()) else {
-            return;
-        };
-        let Some(cluster) = &mut self.cluster else { return };
-        let upto = upto.min(log.high_watermark());
-        if cluster.applied >= upto {
-            return;
-        }
-        let batches = log.tail().from(cluster.applied).take_while(|batch| batch.next_offset <= upto);
-        let (mut changes, mut applied) = (Vec::new(), cluster.applied);
-        for batch in batches {
-            applied = batch.next_offset;
-            let Ok(mut records) = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX) else { continue };
-            while let Some(Ok(record)) = records.next() {
-                match Change::decode(record.value.unwrap_or_default()) {
-                    Ok(change) => {
-                        if is_revocation(&change) {
-                            cluster.grants.inherit(applied, cluster.now);
-                        }
-                        changes.push((record.timestamp, change));
-                    }
-                    Err(error) => warn!(
-                        "skipped {error} in the metadata log: this node may lack topics or settings; run the release of the other nodes \
-                         on it"
-                    ),
-                }
-            }
-        }
-        cluster.applied = applied;
-        cluster.is_changing = false;
-        changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
-        for shard in (1..self.identity.shards).filter(|_| !changes.is_empty()) {
-            let line = MetadataPost::Follow { changes: changes.clone() };
-            self.peers.metadata_post.push(ShardId(shard), line);
-        }
-        self.poll_metadata_post(effects);
-        self.tell_decided(effects);
-    }
-
-    /// On shard 0: lets all shards know when what was decided before the controller was heard is applied. They read it behind that.
-    pub(super) fn poll_current(&mut self) {
-        let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.leaders.are_current()) else {
-            return;
-        };
-        if cluster.leaders.of(PartitionId::METADATA).is_none() {
-            return;
-        }
-        let decided = cluster.replicas.committed_by_leader(PartitionId::METADATA, &self.store);
-        if decided.is_none_or(|decided| cluster.applied < decided) {
-            return;
-        }
-        self.note_current();
-        for shard in 1..self.identity.shards {
-            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Current);
-        }
-    }
-
-    /// Tells what another node's controller decided, as far as its metadata is here.
-    pub(super) fn tell_decided(&mut self, effects: &mut Effects<Mail>) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let applied = cluster.applied;
-        let due: Vec<Decided> =
-            cluster.decided.extract_if(.., |decided| decided.metadata <= applied).collect();
-        for Decided { origin, decision, .. } in due {
-            self.tell_decision(origin, decision, effects);
-        }
-    }
 }
 
 #[cfg(test)]
@@ -250,15 +262,15 @@ mod tests {
         let told = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
-                let controller = host.cluster.as_ref().unwrap().leaders.of(PartitionId::METADATA);
-                (controller, host.catalog().by_name("orders").is_some(), host.why_unknown())
+                let controller = host.state.cluster.as_ref().unwrap().leaders.of(PartitionId::METADATA);
+                (controller, host.catalog().by_name("orders").is_some(), host.state.why_unknown())
             })
         };
         // All nodes were without power, and the new controller does not know yet that the topic was committed.
         hear(&mut node, 5, Position::default(), entries, Offset::ZERO);
         assert_eq!(told(&node), [(Some(NodeId(2)), false, Reason::NotLeader); 2]);
         // Nor does its node count as whole: it may be to have copies of which it knows nothing.
-        let catching_up = |node: &TestNode| [0, 1].map(|shard| node.shard(shard).catching_up());
+        let catching_up = |node: &TestNode| [0, 1].map(|shard| node.shard(shard).state.catching_up());
         assert_eq!(catching_up(&node), [1; 2]);
         let end = Position { epoch: LeaderEpoch(5), offset: Offset(1) };
         hear(&mut node, 5, end, Vec::new(), Offset(1));
@@ -287,13 +299,13 @@ mod tests {
         let end =
             |node: &TestNode| node.shard(0).store().partition(PartitionId::METADATA).map(Partition::end);
         let before = end(&node);
-        node.shard_mut(0).log_group_settings();
+        node.shard_mut(0).state.log_group_settings();
         assert_eq!(end(&node), before, "every version reads what it was created with");
         node.apply(&Change::AlterGroups { configs: setting("60000"), level: Level::FIRST });
         let all = Change::AlterTopic { id, configs: setting("60000") };
         assert_eq!(node.shard(0).catalog().group_settings(), Some(all));
         for _ in 0..2 {
-            node.shard_mut(0).log_group_settings();
+            node.shard_mut(0).state.log_group_settings();
             node.pass(Duration::from_secs(1));
             assert_eq!(end(&node), before.map(|before| before.plus(1)), "once is enough");
         }
@@ -305,7 +317,7 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-            ShardHost { cluster: Some(cluster), ..host }
+            host.in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });

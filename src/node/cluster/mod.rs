@@ -60,7 +60,9 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
+use crate::hot::host::handle_pace_told;
 use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 use clients::Announcements;
 pub(crate) use distant::RemoteReads;
@@ -199,7 +201,7 @@ impl ShardHost {
     /// Another node says something.
     pub(crate) fn handle_peer_frame(&mut self, now: Now, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let from = frame.from.peer;
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.state.cluster else { return };
         cluster.now = now.mono;
         cluster.replicas.handle_heard(now.mono, from);
         if frame.kind.is_answer() {
@@ -207,7 +209,7 @@ impl ShardHost {
         }
         match frame.kind {
             Kind::Copies => self.handle_copies(now.mono, from, frame, effects),
-            Kind::Standing => self.handle_standing(from, frame),
+            Kind::Standing => self.state.handle_standing(from, frame),
             Kind::Produce => self.handle_produce_on(now, from, frame, effects),
             Kind::Produced => self.handle_produced_on(now.mono, frame, effects),
             Kind::Decide => self.handle_decide(from, frame),
@@ -216,38 +218,38 @@ impl ShardHost {
             Kind::Found => self.handle_found_on(frame, effects),
             Kind::Read => self.handle_read_on(now, from, frame, effects),
             Kind::Records => self.handle_records_on(frame, effects),
-            Kind::AskReplicas => self.handle_replicas_asked(from, frame),
+            Kind::AskReplicas => self.state.handle_replicas_asked(from, frame),
             Kind::Replicas => self.handle_replicas_report(frame),
             Kind::AskHeat => self.handle_heat_asked(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
-            Kind::PaceTold => self.handle_pace_told(now.mono, from, frame),
+            Kind::PaceTold => handle_pace_told(self, now.mono, from, frame),
             Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
-            Kind::Clock => self.handle_clock(now, from, frame),
-            Kind::Listens => self.handle_listens(from, Listener::Kafka, frame),
-            Kind::ListensTls => self.handle_listens(from, Listener::KafkaTls, frame),
-            Kind::Leads => self.handle_leads(from, frame),
-            Kind::Held => self.handle_held(from, frame),
-            Kind::ShardPorts => self.handle_shard_ports(from, frame),
+            Kind::Clock => self.state.handle_clock(now, from, frame),
+            Kind::Listens => self.state.handle_listens(from, Listener::Kafka, frame),
+            Kind::ListensTls => self.state.handle_listens(from, Listener::KafkaTls, frame),
+            Kind::Leads => self.state.handle_leads(from, frame),
+            Kind::Held => self.state.handle_held(from, frame),
+            Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
             Kind::AskGroup => self.handle_group_asked(now, from, frame, effects),
             Kind::GroupAnswered => self.handle_group_answered(frame),
             Kind::AskTransaction => self.handle_transaction_asked(from, frame),
             Kind::TransactionAnswered => self.handle_transaction_answered(frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
             Kind::GivenUp => cluster.replicas.handle_given_up(now.mono, from),
-            Kind::Reached => self.handle_reached(from, frame),
+            Kind::Reached => self.state.handle_reached(from, frame),
             Kind::Remembered => self.handle_remembered(from, frame),
-            Kind::RunsOn => self.handle_runs_on(from, frame),
+            Kind::RunsOn => self.state.handle_runs_on(from, frame),
             Kind::DecideUser => self.handle_decide_user(from, frame),
             Kind::DecideAcls => self.handle_decide_acls(from, frame),
             Kind::DecideQuota => self.handle_decide_quota(from, frame),
             Kind::DecideLayout => self.handle_decide_layout(from, frame),
-            Kind::Site => self.handle_site(from, frame),
-            Kind::Moves => self.handle_moves(now.mono, frame),
-            Kind::GiveWay => self.handle_give_way(frame),
-            Kind::LeaseRequest => self.handle_lease_request(from, frame),
-            Kind::LeaseGrant => self.handle_lease_grant(frame),
+            Kind::Site => self.state.handle_site(from, frame),
+            Kind::Moves => self.state.handle_moves(now.mono, frame),
+            Kind::GiveWay => self.state.handle_give_way(frame),
+            Kind::LeaseRequest => self.state.handle_lease_request(from, frame),
+            Kind::LeaseGrant => self.state.handle_lease_grant(frame),
             Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
-            Kind::AcceptLoss => self.handle_loss_accepted(),
+            Kind::AcceptLoss => self.state.handle_loss_accepted(),
             Kind::Alive
             | Kind::Hello
             | Kind::Welcome
@@ -262,20 +264,20 @@ impl ShardHost {
     /// The way to another node has changed.
     pub(crate) fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
         if let LinkEvent::Up { peer, .. } = event {
-            self.tell_remembered(peer);
-            self.take_restarts_back(peer);
+            self.state.tell_remembered(peer);
+            self.state.take_restarts_back(peer);
         }
-        let Some(cluster) = &mut self.cluster else { return };
+        let Some(cluster) = &mut self.state.cluster else { return };
         cluster.lease.handle_link_event(&event);
         match event {
             LinkEvent::Up { peer, .. } => {
                 cluster.replicas.handle_heard(now, peer);
                 cluster.replicas.handle_connected(peer);
                 cluster.watch.reports.handle_connected();
-                self.tell_standing(peer);
+                self.state.tell_standing(peer);
                 self.tell_announcements(peer);
-                self.tell_driver(peer);
-                self.tell_site(peer);
+                self.state.tell_driver(peer);
+                self.state.tell_site(peer);
                 self.report_auth_mode(peer);
             }
             LinkEvent::Lost { peer, loss } => {
@@ -283,13 +285,62 @@ impl ShardHost {
                 cluster.past.handle_lost(peer.node, loss);
                 // A connection that only ended is made again at once; then it shows whether the process did.
                 if loss != Loss::Closed {
-                    cluster.replicas.handle_lost(now, peer, &mut self.store);
+                    cluster.replicas.handle_lost(now, peer, &mut self.state.store);
                 }
                 self.give_up_peer(now, peer, effects);
             }
         }
     }
 
+    /// Takes up the copies that this node had, once: before the first turn where somebody serves, for there may be very many.
+    pub(crate) fn begin_in_cluster(&mut self, now: Mono) {
+        if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.has_begun) {
+            (cluster.now, cluster.has_begun) = (now, true);
+            self.begin_copies();
+        }
+    }
+
+    /// What the cluster has to do before the store's turn ends: votes go into its log.
+    pub(crate) fn poll_cluster(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.now = now;
+        self.begin_in_cluster(now);
+        self.state.poll_founding();
+        self.poll_loss();
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.replicas.handle_store(now, &mut self.state.store);
+        cluster.replicas.poll_timers(now, &mut self.state.store);
+        while let Some(peer) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent())
+        {
+            self.give_up_peer(now, peer, effects);
+        }
+        while let Some(id) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_refilled())
+        {
+            let name = self.state.catalog.name_of(id);
+            tracing::info!("the copy of {name} on this node has been filled again from the others");
+        }
+        self.state.tell_ahead();
+        self.poll_leaders();
+        // Who waits for a change of this node's controller applies it.
+        self.handle_store(now, effects);
+        self.apply_metadata(Offset(i64::MAX), effects);
+        self.poll_current();
+        self.poll_lease(now, effects);
+        if self.state.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
+            self.state.log_group_settings();
+        }
+        if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.applied > cluster.logged)
+            && self.state.store.log_committed(PartitionId::METADATA)
+        {
+            cluster.logged = cluster.applied;
+        }
+        self.look_for_echoes(now, effects);
+        self.poll_forwarded(now, effects);
+        self.state.poll_held(now);
+    }
+}
+
+impl ShardState {
     /// The log may have come further: followers say so, and leaders look what a majority has. False before the copies are taken up.
     pub(crate) fn look_at_copies(&mut self, now: Mono) -> bool {
         let Some(cluster) = &mut self.cluster else { return true };
@@ -306,51 +357,6 @@ impl ShardHost {
             cluster.replicas.feed_followers(now, &mut self.store, effects);
         }
         self.send_copies();
-    }
-
-    /// Takes up the copies that this node had, once: before the first turn where somebody serves, for there may be very many.
-    pub(crate) fn begin_in_cluster(&mut self, now: Mono) {
-        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.has_begun) {
-            (cluster.now, cluster.has_begun) = (now, true);
-            self.begin_copies();
-        }
-    }
-
-    /// What the cluster has to do before the store's turn ends: votes go into its log.
-    pub(crate) fn poll_cluster(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.now = now;
-        self.begin_in_cluster(now);
-        self.poll_founding();
-        self.poll_loss();
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.replicas.handle_store(now, &mut self.store);
-        cluster.replicas.poll_timers(now, &mut self.store);
-        while let Some(peer) = self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent()) {
-            self.give_up_peer(now, peer, effects);
-        }
-        while let Some(id) = self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_refilled()) {
-            let name = self.catalog.name_of(id);
-            tracing::info!("the copy of {name} on this node has been filled again from the others");
-        }
-        self.tell_ahead();
-        self.poll_leaders();
-        // Who waits for a change of this node's controller applies it.
-        self.handle_store(now, effects);
-        self.apply_metadata(Offset(i64::MAX), effects);
-        self.poll_current();
-        self.poll_lease(now, effects);
-        if self.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
-            self.log_group_settings();
-        }
-        if let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.applied > cluster.logged)
-            && self.store.log_committed(PartitionId::METADATA)
-        {
-            cluster.logged = cluster.applied;
-        }
-        self.look_for_echoes(now, effects);
-        self.poll_forwarded(now, effects);
-        self.poll_held(now);
     }
 
     /// The same behind it, when batches have left for the log: followers are sent them while they are written here.

@@ -47,9 +47,9 @@ pub enum Relayed {
 impl ShardHost {
     /// Sends a frame to any shard of another node. False if there is no way there.
     pub(crate) fn send_to_any(&mut self, to: Peer, request: Option<(u64, Mono)>, frame: Vec<Bytes>) -> bool {
-        let Some(links) = &mut self.links else { return false };
+        let Some(links) = &mut self.state.links else { return false };
         let carrier = links.carrier_to(to);
-        if carrier == self.identity.shard {
+        if carrier == self.state.identity.shard {
             return links.send(to, frame).is_ok();
         }
         let can = links.reaches(to.node) && self.life.is_serving();
@@ -71,10 +71,10 @@ impl ShardHost {
     ) -> usize {
         let mut asked = 0;
         for peer in peers {
-            let Some(cluster) = &mut self.cluster else { break };
+            let Some(cluster) = &mut self.state.cluster else { break };
             let (request, due) = (cluster.remote.next_number(), cluster.now + within);
             if self.send_to_any(peer, Some((request, due)), question(request))
-                && let Some(cluster) = &mut self.cluster
+                && let Some(cluster) = &mut self.state.cluster
             {
                 cluster.remote.insert(request, peer, due, awaited());
                 asked += 1;
@@ -86,7 +86,13 @@ impl ShardHost {
     /// Another node has answered a request of this one, whichever shard has made it.
     pub(crate) fn handle_relayed(&mut self, request: u64, relayed: Relayed) {
         let is_carried = |request: &RemoteRequest| matches!(request, RemoteRequest::Carried);
-        if self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_carried)).is_some() {
+        if self
+            .state
+            .cluster
+            .as_mut()
+            .and_then(|cluster| cluster.remote.answer(request, is_carried))
+            .is_some()
+        {
             return self.carry_back(request, relayed);
         }
         match relayed {
@@ -111,7 +117,7 @@ impl ShardHost {
 
     /// Another shard of this node has written.
     pub(crate) fn handle_relay_post(&mut self, now: Mono, line: RelayPost) {
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
+        let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
         match line {
             // Who waits for what comes of it is told after a while that nothing has.
             RelayPost::Carry { to, request: None, frame } => {

@@ -182,7 +182,7 @@ impl ShardHost {
         is_over: impl Fn(Peer, &RemoteRequest) -> bool,
         effects: &mut Effects<Mail>,
     ) {
-        let over = self.cluster.as_mut().map(|cluster| cluster.remote.take(is_over));
+        let over = self.state.cluster.as_mut().map(|cluster| cluster.remote.take(is_over));
         for (number, request) in over.into_iter().flatten() {
             self.give_up_request(now, number, request, effects);
         }
@@ -190,7 +190,7 @@ impl ShardHost {
 
     /// Ends what was to be answered by then.
     pub(super) fn give_up_late(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
-        let late = self.cluster.as_mut().map(|cluster| cluster.remote.take_late(latest));
+        let late = self.state.cluster.as_mut().map(|cluster| cluster.remote.take_late(latest));
         for (number, request) in late.into_iter().flatten() {
             self.give_up_request(now, number, request, effects);
         }
@@ -220,7 +220,7 @@ impl ShardHost {
             RemoteRequest::Heat(request) => self.handle_report(request, ShardReport::Heat(None)),
             RemoteRequest::Read(place) => self.handle_unread(number, place, effects),
             RemoteRequest::Watermark(partition) => {
-                if let Some(cluster) = &mut self.cluster {
+                if let Some(cluster) = &mut self.state.cluster {
                     cluster.watermarks.forget(partition, number);
                 }
             }

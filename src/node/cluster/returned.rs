@@ -12,6 +12,7 @@ use tracing::error;
 
 use super::{Cluster, Leaders};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 
 /// What people are told.
@@ -19,16 +20,11 @@ const GIVEN_UP: &str = "the cluster has gone on without the data directory of th
                         of it is served; stop this node, move that directory away, and start the node with an empty one";
 
 impl ShardHost {
-    /// Whether the cluster has gone on without what this node has.
-    pub(crate) fn is_given_up(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_given_up)
-    }
-
     /// The same as people are told.
     pub(super) fn given_up_problem(&self) -> Option<String> {
         self.set_back_problem()
-            .or_else(|| self.dismissed_problem())
-            .or_else(|| self.is_given_up().then(|| GIVEN_UP.to_owned()))
+            .or_else(|| self.state.dismissed_problem())
+            .or_else(|| self.state.is_given_up().then(|| GIVEN_UP.to_owned()))
     }
 
     /// On shard 0: gives up what this node has if the controller's log lacks changes that were committed, and so are applied here. Says
@@ -36,17 +32,42 @@ impl ShardHost {
     pub(super) fn gives_up_for(&mut self, message: &Message) -> bool {
         let parts = message.partition == PartitionId::METADATA
             && self
+                .state
                 .cluster
                 .as_ref()
-                .is_some_and(|cluster| cluster.replicas.would_cut_committed(message, &self.store));
+                .is_some_and(|cluster| cluster.replicas.would_cut_committed(message, &self.state.store));
         if parts {
             error!("{GIVEN_UP}");
-            for shard in 1..self.identity.shards {
+            for shard in 1..self.state.identity.shards {
                 self.peers.metadata_post.push(ShardId(shard), MetadataPost::GiveUp);
             }
             self.give_up_copies();
         }
         parts
+    }
+
+    /// Nobody is answered from what this shard has. It stays on the disk.
+    pub(crate) fn give_up_copies(&mut self) {
+        // What the copies have learnt of leaders would else be told behind this.
+        self.poll_leaders();
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.is_given_up = true;
+        cluster.backlog.clear();
+        cluster.leaders = Leaders::default();
+        for id in self.state.store.partitions().map(Partition::id).collect::<Vec<_>>() {
+            cluster.replicas.remove(id);
+            self.state.store.step_down(id);
+        }
+        self.state.catalog = Catalog::default();
+        self.groups.note_moved();
+        self.transactions.note_moved();
+    }
+}
+
+impl ShardState {
+    /// Whether the cluster has gone on without what this node has.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_given_up)
     }
 
     /// Whether a copy of records passes over what its leader says, because it would lose some for that, and this node has not heard yet
@@ -65,23 +86,6 @@ impl ShardHost {
             held_back.insert(id, message.from.node);
         }
         is_held
-    }
-
-    /// Nobody is answered from what this shard has. It stays on the disk.
-    pub(crate) fn give_up_copies(&mut self) {
-        // What the copies have learnt of leaders would else be told behind this.
-        self.poll_leaders();
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.is_given_up = true;
-        cluster.backlog.clear();
-        cluster.leaders = Leaders::default();
-        for id in self.store.partitions().map(Partition::id).collect::<Vec<_>>() {
-            cluster.replicas.remove(id);
-            self.store.step_down(id);
-        }
-        self.catalog = Catalog::default();
-        self.groups.note_moved();
-        self.transactions.note_moved();
     }
 }
 
@@ -154,12 +158,15 @@ mod tests {
         let [_, second] = write_records(&mut node, &begun(4));
         tell(&mut node, second, 5, append(at(4, 0), vec![begun(5)], Offset::ZERO));
         let host = node.shard_mut(1);
-        host.note_current();
-        let cluster = host.cluster.as_mut().unwrap();
-        let (to, Message { partition, body, .. }) = cluster.replicas.poll_message(&host.store).unwrap();
+        host.state.note_current();
+        let cluster = host.state.cluster.as_mut().unwrap();
+        let (to, Message { partition, body, .. }) = cluster.replicas.poll_message(&host.state.store).unwrap();
         assert_eq!((to, partition), (NodeId(2), second));
         assert!(matches!(body, Body::AskVote { is_real: false, .. }), "{body:?}");
-        assert!(cluster.replicas.poll_message(&host.store).is_none(), "it has passed over nothing else");
+        assert!(
+            cluster.replicas.poll_message(&host.state.store).is_none(),
+            "it has passed over nothing else"
+        );
     }
 
     #[test]
@@ -170,7 +177,7 @@ mod tests {
         let told = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
-                (host.catalog().by_name("orders").is_some(), host.why_unknown())
+                (host.catalog().by_name("orders").is_some(), host.state.why_unknown())
             })
         };
         let is_told = |node: &TestNode| {
@@ -189,7 +196,11 @@ mod tests {
         hear(&mut node, 100_005, at(4, 0), vec![begun(100_005)], Offset::ZERO);
         assert_eq!((told(&node), is_told(&node)), ([(false, Reason::NotLeader); 2], true));
         let log = node.shard(0).store().partition(PartitionId::METADATA).unwrap();
-        assert_eq!((log.end(), node.shard(0).leaderless()), (Offset(1), 0), "its directory is left alone");
+        assert_eq!(
+            (log.end(), node.shard(0).state.leaderless()),
+            (Offset(1), 0),
+            "its directory is left alone"
+        );
 
         // Nothing that is decided later brings a part of it back.
         node.apply(&orders());

@@ -46,7 +46,7 @@ impl SyncReports {
 /// Sends this shard's report to the other nodes.
 pub(super) fn send_report(host: &mut ShardHost) {
     let report = SyncReport { is_in_sync: is_in_sync(host) };
-    let Some(links) = &mut host.links else { return };
+    let Some(links) = &mut host.state.links else { return };
     for peer in links.connected() {
         if peer.shard == ShardId(0) && links.version(peer.node) >= Kind::SyncReport.since() {
             // A report that is lost counts as a bad one.
@@ -58,30 +58,37 @@ pub(super) fn send_report(host: &mut ShardHost) {
 /// The counters that name the nodes which a rollout has to wait for: this one if this shard is not in sync, and on shard 0 the others.
 pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
     let counter = |node| Counter { name: format!("{ROLLOUT_PREFIX}{node}"), value: 1 };
-    let Some((cluster, links)) = host.cluster.as_ref().zip(host.links.as_ref()) else {
+    let Some((cluster, links)) = host.state.cluster.as_ref().zip(host.state.links.as_ref()) else {
         // A node that runs alone while a cluster looks for it is missing from that cluster.
-        return host.growth.is_claim_told.then(|| counter(host.identity.node)).into_iter().collect();
+        return host
+            .state
+            .growth
+            .is_claim_told
+            .then(|| counter(host.state.identity.node))
+            .into_iter()
+            .collect();
     };
     let others = links.status().filter(|status| {
         // An older release sends no reports. Its replicas are judged by the leaders and followers that do.
         let has_reported = links.version(status.node) < Kind::SyncReport.since()
             || cluster.watch.reports.is_in_sync(cluster.now, status.node, status.shards);
-        host.identity.shard == ShardId(0)
-            && host.catalog.is_member(status.node)
-            && !(host.is_there(status) && has_reported)
+        host.state.identity.shard == ShardId(0)
+            && host.state.catalog.is_member(status.node)
+            && !(host.state.is_there(status) && has_reported)
     });
-    let nodes = others.map(|status| status.node).chain((!is_in_sync(host)).then_some(host.identity.node));
+    let nodes =
+        others.map(|status| status.node).chain((!is_in_sync(host)).then_some(host.state.identity.node));
     nodes.map(counter).collect()
 }
 
 /// Whether this shard can take records, its replicas have caught up and vote, and so do those of the partitions that it leads.
 fn is_in_sync(host: &ShardHost) -> bool {
     host.life.is_serving()
-        && !host.is_given_up()
-        && !host.may_lack_topics()
-        && !host.store.lacks_disk_room()
-        && !host.store.partitions().any(|partition| partition.is_replicated() && partition.is_damaged())
-        && host.leaderless() == 0
-        && host.under_replicated() == 0
-        && host.catching_up() == 0
+        && !host.state.is_given_up()
+        && !host.state.may_lack_topics()
+        && !host.state.store.lacks_disk_room()
+        && !host.state.store.partitions().any(|partition| partition.is_replicated() && partition.is_damaged())
+        && host.state.leaderless() == 0
+        && host.state.under_replicated() == 0
+        && host.state.catching_up() == 0
 }

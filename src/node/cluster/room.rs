@@ -9,9 +9,9 @@ use ringmain_wire::plural::agreeing;
 
 use super::founding::named;
 use crate::data::PartError;
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
-impl ShardHost {
+impl ShardState {
     /// Why a batch that waits for copies on other nodes would wait for their disks. Nothing of it is stored then.
     pub(crate) fn refuse_where_stuck(&self, partition: PartitionId) -> Option<PartError> {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_stuck(partition));
@@ -60,6 +60,7 @@ mod tests {
     use ringmain_wire::ids::ShardId;
 
     use super::*;
+    use crate::host::ShardHost;
     use crate::host::testing::config;
     use crate::peer::{Introduction, Links, Peer};
 
@@ -67,7 +68,7 @@ mod tests {
     fn producers_are_told_whose_disks_are_full() {
         let host = ShardHost::new(config(ShardId(0), 1));
         let told = |host: &ShardHost| {
-            let PartError { reason, message, .. } = host.refuse_without_room();
+            let PartError { reason, message, .. } = host.state.refuse_without_room();
             assert_eq!(reason, Reason::DiskFull);
             message.unwrap()
         };
@@ -75,7 +76,7 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut host = host.linked(Links::new(this, Vec::new()));
         let mut say = |node| {
-            let replicas = &mut host.cluster.as_mut().unwrap().replicas;
+            let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;
             let peer = Peer { node: NodeId(node), shard: ShardId(0) };
             replicas.handle_heard(Mono(1), peer);
             replicas.handle_disk_full(Mono(1), peer);

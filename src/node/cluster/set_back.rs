@@ -23,6 +23,7 @@ use ringmain_wire::peer::{DISK_PROGRESS_VERSION, DiskProgress};
 use tracing::error;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 
@@ -173,7 +174,7 @@ impl Memory {
 impl ShardHost {
     /// Whether this node serves nothing because its data directory is an older copy.
     pub fn is_on_older_copy(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.past.is_set_back)
+        self.state.cluster.as_ref().is_some_and(|cluster| cluster.past.is_set_back)
     }
 
     /// What people are told if this node was started on an older copy of its data directory.
@@ -187,6 +188,49 @@ impl ShardHost {
         })
     }
 
+    /// Another node says what it remembers of this one's disk, or of a third one's.
+    pub(super) fn handle_remembered(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+        let Ok(remembered) = frame::decode::<DiskProgress>(frame.body) else { return };
+        let durable = self.state.store.durable_upto().0;
+        let Some(cluster) = &mut self.state.cluster else { return };
+        if remembered.node != self.state.identity.node {
+            if let Some(memory) = &mut cluster.memory {
+                memory.handle_hearsay(remembered);
+            }
+            return;
+        }
+        let is_older = cluster.past.handle_remembered(from.node, &remembered, durable);
+        if is_older && !cluster.past.is_set_back {
+            self.note_older_copy();
+        }
+    }
+
+    /// This shard has found out that the node is on an older copy.
+    fn note_older_copy(&mut self) {
+        for shard in (0..self.state.identity.shards).map(ShardId) {
+            if shard != self.state.identity.shard {
+                self.peers.metadata_post.push(shard, MetadataPost::SetBack);
+            }
+        }
+        self.refuse_older_copy();
+    }
+
+    /// Nothing of this shard's disk is served any more.
+    pub(crate) fn refuse_older_copy(&mut self) {
+        let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.past.is_set_back) else {
+            return;
+        };
+        cluster.past.is_set_back = true;
+        self.give_up_copies();
+        if self.state.identity.shard == ShardId(0)
+            && let Some(problem) = self.set_back_problem()
+        {
+            error!("{problem}");
+        }
+    }
+}
+
+impl ShardState {
     /// On shard 0: says to a shard of another node how far the disk of that had come, ahead of everything else.
     pub(super) fn tell_remembered(&mut self, peer: Peer) {
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
@@ -210,45 +254,6 @@ impl ShardHost {
             && let Some(memory) = self.cluster.as_mut().and_then(|cluster| cluster.memory.as_mut())
         {
             memory.handle_reached(DiskProgress { node: from.node, ..reached });
-        }
-    }
-
-    /// Another node says what it remembers of this one's disk, or of a third one's.
-    pub(super) fn handle_remembered(&mut self, from: Peer, frame: &PeerFrame<'_>) {
-        let Ok(remembered) = frame::decode::<DiskProgress>(frame.body) else { return };
-        let durable = self.store.durable_upto().0;
-        let Some(cluster) = &mut self.cluster else { return };
-        if remembered.node != self.identity.node {
-            if let Some(memory) = &mut cluster.memory {
-                memory.handle_hearsay(remembered);
-            }
-            return;
-        }
-        let is_older = cluster.past.handle_remembered(from.node, &remembered, durable);
-        if is_older && !cluster.past.is_set_back {
-            self.note_older_copy();
-        }
-    }
-
-    /// This shard has found out that the node is on an older copy.
-    fn note_older_copy(&mut self) {
-        for shard in (0..self.identity.shards).map(ShardId) {
-            if shard != self.identity.shard {
-                self.peers.metadata_post.push(shard, MetadataPost::SetBack);
-            }
-        }
-        self.refuse_older_copy();
-    }
-
-    /// Nothing of this shard's disk is served any more.
-    pub(crate) fn refuse_older_copy(&mut self) {
-        let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.past.is_set_back) else { return };
-        cluster.past.is_set_back = true;
-        self.give_up_copies();
-        if self.identity.shard == ShardId(0)
-            && let Some(problem) = self.set_back_problem()
-        {
-            error!("{problem}");
         }
     }
 

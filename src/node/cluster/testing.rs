@@ -24,24 +24,25 @@ pub(super) fn follower() -> (TestNode, Voters) {
 pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNode, Voters) {
     let mut node = TestNode::new(2, |host| {
         let host = prepare(host);
-        let this = Introduction { node: NodeId(1), shard: host.identity.shard, ..Introduction::default() };
+        let this =
+            Introduction { node: NodeId(1), shard: host.state.identity.shard, ..Introduction::default() };
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         // What it has to say to the other node is lost.
-        ShardHost { cluster: Some(cluster), ..host.linked(Links::new(this, Vec::new())) }
+        host.linked(Links::new(this, Vec::new())).in_cluster(cluster)
     });
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
     node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members: members.clone() });
     let (now, host) = (node.now.mono, node.shard_mut(0));
-    host.store.create_replica(PartitionId::METADATA);
-    let cluster = host.cluster.as_mut().unwrap();
+    host.state.store.create_replica(PartitionId::METADATA);
+    let cluster = host.state.cluster.as_mut().unwrap();
     let (me, voters) = (cluster.me, Voters(members));
-    cluster.replicas.add(now, &host.store, PartitionId::METADATA, me, voters.clone());
+    cluster.replicas.add(now, &host.state.store, PartitionId::METADATA, me, voters.clone());
     (node, voters)
 }
 
 /// Gives a shard a lease that outlasts the test.
 pub(crate) fn grant_lease(host: &mut ShardHost) {
-    host.cluster.as_mut().unwrap().lease.extend(Mono(u64::MAX));
+    host.state.cluster.as_mut().unwrap().lease.extend(Mono(u64::MAX));
 }
 
 /// There is a topic `orders`.
@@ -85,9 +86,17 @@ pub(super) fn append(previous: Position, entries: Vec<Entry>, high_watermark: Of
 pub(super) fn tell(node: &mut TestNode, partition: PartitionId, epoch: i32, body: Body) {
     let from = ReplicaId { node: NodeId(2), copy: 0 };
     let message = Message { partition, epoch: LeaderEpoch(epoch), from, body };
-    let shard = node.shard(0).owner(partition);
+    let shard = node.shard(0).state.owner(partition);
     let peer = Peer { node: NodeId(2), shard };
     let now = node.now.mono;
     node.shard_mut(usize::from(shard.get())).handle_copy(now, peer, message, &mut Vec::new());
     node.pass(HEARTBEAT_EVERY);
+}
+
+impl ShardHost {
+    /// Makes this shard a member of `cluster`.
+    pub(crate) fn in_cluster(mut self, cluster: Cluster) -> Self {
+        self.state.cluster = Some(cluster);
+        self
+    }
 }

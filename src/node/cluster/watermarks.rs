@@ -10,7 +10,7 @@ use ringmain_wire::peer::ReadOn;
 
 use super::remote::RemoteRequest;
 use crate::data::FetchedPart;
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, encode};
 
 /// How long a leader waits for more before it says that there is none.
@@ -54,7 +54,7 @@ impl Watermarks {
     }
 }
 
-impl ShardHost {
+impl ShardState {
     /// A share of a fetch waits there. Where a copy here follows another one, the leader is asked to say when more is committed.
     pub(crate) fn ask_for_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
         for &(partition, _) in places {
@@ -135,7 +135,7 @@ mod tests {
         links.handle_sent(LINK);
         let welcome = encode(Kind::Welcome, &Welcome { version: VERSION, from: of(2) }, []).concat();
         assert!(links.handle_received(now, LINK, Received::Lent(&welcome), &mut effects).is_none());
-        node.shard_mut(0).links = Some(links);
+        node.shard_mut(0).state.links = Some(links);
     }
 
     /// What node 2 was asked since this was called last.
@@ -187,7 +187,7 @@ mod tests {
     /// Node 2 answers a question.
     fn answer(node: &mut TestNode, question: &ReadOn, high_watermark: i64) {
         let told = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::UNHEARD };
-        assert!(node.shard_mut(0).handle_watermark(question.request, &told));
+        assert!(node.shard_mut(0).state.handle_watermark(question.request, &told));
         // Another turn, at the same time.
         node.greet(0);
     }
@@ -229,7 +229,7 @@ mod tests {
         let asked = questions(&mut node);
         answer(&mut node, &asked[0], 0);
         assert!(questions(&mut node).is_empty(), "it answers at once while it stops");
-        let cluster = node.shard_mut(0).cluster.as_mut().unwrap();
+        let cluster = node.shard_mut(0).state.cluster.as_mut().unwrap();
         cluster.now = cluster.now + RENEWED_AFTER;
         answer(&mut node, &asked[0], 0);
         assert_eq!(questions(&mut node).len(), 1);

@@ -22,6 +22,7 @@ use super::gathering::{Tallied, Tally, Telling};
 use super::list_offsets::check_epoch;
 use super::{FetchPart, FetchRequest, FetchedPart, PartError};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::connection::{Connection, Segment};
 use crate::host::dispatch::Flow;
 use crate::host::lending::Allowance;
@@ -30,6 +31,7 @@ use crate::host::peers::Asking;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Asker, FetchGather, FetchedParts, LocalFetch, Waiting, ticket};
+use crate::native::permissions::refuse_records;
 
 /// Longest wait of a fetch.
 const WAIT_AT_MOST: Duration = Duration::from_secs(60);
@@ -43,7 +45,7 @@ const SHARE_BYTES_MIN: usize = 32 * 1024;
 impl ShardHost {
     /// Whether a fetch can begin on a connection. Not before everything else is out; then it is resumed.
     pub(crate) fn may_fetch(&self, id: ConnectionId) -> bool {
-        self.connections.get(&id).is_none_or(Connection::is_idle)
+        self.clients.connections.get(&id).is_none_or(Connection::is_idle)
     }
 
     /// Reads partitions, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever they are. Only for connections
@@ -59,20 +61,20 @@ impl ShardHost {
         let mut shares: BTreeMap<ShardId, Vec<(u32, FetchPart)>> = BTreeMap::new();
         let mut parts = vec![(FetchedPart::UNHEARD, Vec::new()); request.parts.len()];
         let (api, mut has_refused) = (form.native_api(), false);
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         connection.fetch_order.begin(&request.parts);
-        for place in self.connections[&from.connection].fetch_order.indexes() {
+        for place in self.clients.connections[&from.connection].fetch_order.indexes() {
             let part = request.parts[place as usize];
             let refused =
-                api.and_then(|api| self.refuse_records(from, &api, Operation::Read, part.partition));
+                api.and_then(|api| refuse_records(self, from, &api, Operation::Read, part.partition));
             if let Some(PartError { reason, .. }) = refused {
                 parts[place as usize].0 = FetchedPart::failed(reason);
                 has_refused = true;
             } else {
-                shares.entry(self.owner(part.partition)).or_default().push((place, part));
+                shares.entry(self.state.owner(part.partition)).or_default().push((place, part));
             }
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if shares.is_empty() {
             self.answer_fetched(reply, parts);
@@ -102,7 +104,7 @@ impl ShardHost {
         // Those that had something the last time share what there is room for. If others have something now, that is left out.
         let giving = connection.fetch_order.giving_shards.map_or(shards, |giving| giving.min(shards));
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SHARE_BYTES_MIN).min(bytes_max);
-        let own = shares.remove(&self.identity.shard);
+        let own = shares.remove(&self.state.identity.shard);
         for (shard, parts) in shares {
             self.peers.handle_asked(shard, Asking::Fetch);
             let ask = FetchPost::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
@@ -111,7 +113,7 @@ impl ShardHost {
         // Last: served at once, it may call the others off, and that must not overtake what it calls off.
         if let Some(parts) = own {
             let here = LocalFetch {
-                asker: Asker::Shard(self.identity.shard, number),
+                asker: Asker::Shard(self.state.identity.shard, number),
                 parts,
                 bytes_min,
                 bytes_max,
@@ -125,7 +127,7 @@ impl ShardHost {
 
     /// This shard's share of a fetch: served now, or when there is enough.
     pub(crate) fn fetch_here(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
-        let bytes = self.bytes_there(&here);
+        let bytes = self.state.bytes_there(&here);
         if bytes >= here.bytes_min || here.deadline <= now || !self.life.is_serving() {
             self.serve_fetch(here, effects);
             return;
@@ -134,10 +136,10 @@ impl ShardHost {
         let deadline = here.deadline;
         let number = self.requests.insert(Waiting::LocalFetch(here));
         self.requests.set_deadline(deadline, number);
-        self.wait_for_distant(&places, number);
-        self.ask_for_watermarks(&places);
+        self.state.wait_for_distant(&places, number);
+        self.state.ask_for_watermarks(&places);
         for (partition, _) in places {
-            self.store.watch(partition, ticket(number, 0));
+            self.state.store.watch(partition, ticket(number, 0));
         }
         self.tell_bytes(number, bytes, effects);
     }
@@ -148,22 +150,22 @@ impl ShardHost {
         let places: Vec<_> = here.places().collect();
         let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else { return };
         self.read_elsewhere(&here);
-        let bytes = self.bytes_there(&here);
+        let bytes = self.state.bytes_there(&here);
         if bytes >= here.bytes_min {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
         } else {
             let wants_next = here.bytes_min <= 1;
             self.requests.put_back(number, Waiting::LocalFetch(here));
-            self.wait_for_distant(&places, number);
+            self.state.wait_for_distant(&places, number);
             // Who waits for many records would have a leader asked after each of them.
             if wants_next {
-                self.ask_for_watermarks(&places);
+                self.state.ask_for_watermarks(&places);
             }
             for (partition, _) in places {
                 // The one that moved has forgotten its watchers; the others must not be told twice.
-                self.store.unwatch(partition, ticket(number, 0));
-                self.store.watch(partition, ticket(number, 0));
+                self.state.store.unwatch(partition, ticket(number, 0));
+                self.state.store.watch(partition, ticket(number, 0));
             }
             self.tell_bytes(number, bytes, effects);
         }
@@ -176,7 +178,7 @@ impl ShardHost {
         if !here.telling.as_mut().is_some_and(|telling| telling.is_due(bytes)) {
             return;
         }
-        if shard == self.identity.shard {
+        if shard == self.state.identity.shard {
             self.handle_share_bytes(shard, request, bytes, effects);
         } else {
             self.peers.fetch_post.push(shard, FetchPost::Bytes { request, bytes });
@@ -197,7 +199,7 @@ impl ShardHost {
             Tallied::Wait => {}
             Tallied::Enough => self.hurry_fetch(number, effects),
             Tallied::Finer(step_bytes) => {
-                let here = self.identity.shard;
+                let here = self.state.identity.shard;
                 for &shard in gather.shards.iter().filter(|&&shard| shard != here) {
                     self.peers.fetch_post.push(shard, FetchPost::Step { request: number, step_bytes });
                 }
@@ -222,7 +224,7 @@ impl ShardHost {
             telling.set_step(step_bytes);
         }
         if let Some(Waiting::LocalFetch(here)) = self.requests.get(number) {
-            let bytes = self.bytes_there(here);
+            let bytes = self.state.bytes_there(here);
             self.tell_bytes(number, bytes, effects);
         }
     }
@@ -243,13 +245,13 @@ impl ShardHost {
         if let Some(Waiting::LocalFetch(mut here)) = self.requests.remove(number) {
             self.end_wait(number, &here);
             here.call_off();
-            self.lending.call_off(number);
+            self.data.lending.call_off(number);
             self.serve_without_waiting(here, effects);
         }
     }
 
     pub(super) fn serve_without_waiting(&mut self, mut here: LocalFetch, effects: &mut Effects<Mail>) {
-        match self.lending.allowance() {
+        match self.data.lending.allowance() {
             Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
             Allowance::Wait => {
                 here.parts.iter_mut().for_each(|(_, part)| part.bytes_max = 0);
@@ -278,7 +280,7 @@ impl ShardHost {
         fetched: FetchedParts,
         effects: &mut Effects<Mail>,
     ) {
-        let foreign = from != self.identity.shard;
+        let foreign = from != self.state.identity.shard;
         if foreign && fetched.iter().all(|(.., batches)| batches.is_empty()) {
             // Nothing has to go back, so the request is over now.
             self.peers.handle_over(from, Asking::Fetch);
@@ -333,7 +335,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         for shard in shards {
-            if shard == self.identity.shard {
+            if shard == self.state.identity.shard {
                 self.cancel_fetch_here(shard, number, effects);
             } else {
                 self.peers.fetch_post.push(shard, FetchPost::Cancel { request: number });
@@ -345,7 +347,7 @@ impl ShardHost {
         let Some(Waiting::Fetch(gather)) = self.requests.remove(number) else { return };
         let FetchGather { reply, mut parts, giving, bytes_max, .. } = gather;
         self.fit(reply.key.connection, &mut parts, bytes_max);
-        if let Some(connection) = self.connections.get_mut(&reply.key.connection) {
+        if let Some(connection) = self.clients.connections.get_mut(&reply.key.connection) {
             connection.set_fetch(None);
             let order = &mut connection.fetch_order;
             order.finish(|place| parts[place as usize].0.bytes);
@@ -357,10 +359,139 @@ impl ShardHost {
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
         self.requests.clear_deadline(here.deadline, number);
         for (partition, _) in here.places() {
-            self.store.unwatch(partition, ticket(number, 0));
+            self.state.store.unwatch(partition, ticket(number, 0));
         }
     }
 
+    /// Reads a share and hands it to the shard that gathers; first out of segments what lies only there. Waits if too
+    /// much of this shard's memory is out.
+    fn serve_fetch(&mut self, here: LocalFetch, effects: &mut Effects<Mail>) {
+        match self.data.lending.allowance() {
+            Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
+            // Where nothing is to be given nothing is waited for, and who stops must not wait for clients that do not read.
+            Allowance::Wait if !self.life.is_serving() || !self.state.has_records(&here) => {
+                self.serve_without_waiting(here, effects);
+            }
+            Allowance::Wait => {
+                let number = self.requests.insert(Waiting::LocalFetch(here));
+                self.data.lending.wait(number);
+            }
+        }
+    }
+
+    /// Serves the shares of fetches that waited for memory, as far as it has come back. Whether there was one.
+    pub(crate) fn poll_lending(&mut self, effects: &mut Effects<Mail>) -> bool {
+        let mut has_served = false;
+        while let Some((number, bytes)) = self.data.lending.poll_admitted() {
+            let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else {
+                unreachable!("a share that waits for memory waits for nothing else")
+            };
+            self.serve_within(here, bytes, effects);
+            has_served = true;
+        }
+        has_served
+    }
+
+    fn serve_within(&mut self, mut here: LocalFetch, bytes: usize, effects: &mut Effects<Mail>) {
+        here.bytes_max = here.bytes_max.min(bytes);
+        // Another node that wants no bytes only asks what is committed.
+        let wants_bytes = |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, Asker::Shard(..));
+        let mut in_segments: Vec<usize> = (0..here.parts.len())
+            .filter(|&place| {
+                wants_bytes(&here.parts[place].1) && self.state.lies_in_segment(&here.parts[place].1)
+            })
+            .take(SEGMENT_READS_MAX)
+            .collect();
+        let Some(&first_in_segment) = in_segments.first() else {
+            self.hand_over(&here, &BTreeMap::new(), effects);
+            return;
+        };
+        // The first part with records is given a batch in any case. Those before that one have theirs in memory.
+        let first_batch = here.parts[..first_in_segment].iter().find_map(|(_, part)| {
+            let read = self.state.read_memory(part, 0, part.bytes_max > 0, &mut Vec::new());
+            read.ok().filter(|&bytes| bytes > 0)
+        });
+        // They come first, so segments get only the room that they leave.
+        let in_memory = here.parts[..first_in_segment].iter().filter_map(|(_, part)| {
+            let bytes_max = here.bytes_max.min(part.bytes_max as usize);
+            Some(part.bytes_in(self.state.readable(part).ok()?, bytes_max).min(bytes_max))
+        });
+        let room = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
+        if room == 0 && first_batch.is_some() {
+            // Reading a segment gives a batch at least, for which there is no room any more.
+            self.hand_over(&here, &BTreeMap::new(), effects);
+        } else {
+            in_segments.truncate((room / SEGMENT_READ_BYTES).max(1));
+            self.read_segments(here, &in_segments, room, effects);
+        }
+    }
+
+    /// Gathers what was `found` in segments, by place in the share, and what lies in memory, and hands it over.
+    pub(crate) fn hand_over(
+        &mut self,
+        here: &LocalFetch,
+        found: &BTreeMap<usize, Result<Bytes, Reason>>,
+        effects: &mut Effects<Mail>,
+    ) {
+        let mut fetched: FetchedParts = Vec::with_capacity(here.parts.len());
+        let mut total = found.values().flatten().map(Bytes::len).sum();
+        let mut has_given = false;
+        for (index, (place, part)) in here.parts.iter().enumerate() {
+            let room = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
+            if self.state.is_read_elsewhere(here, part.partition) {
+                let one_at_least = !has_given && part.bytes_max > 0;
+                let (fetched_part, bytes) = self.state.take_distant(part, room, one_at_least);
+                has_given |= !bytes.is_empty();
+                total += bytes.len();
+                self.data.lending.lend(bytes.len());
+                let batches = Some(bytes).filter(|bytes| !bytes.is_empty()).into_iter().collect();
+                fetched.push((*place, fetched_part, batches));
+                continue;
+            }
+            let mut batches: Vec<Bytes> = Vec::new();
+            let read = match found.get(&index) {
+                Some(Ok(bytes)) => {
+                    batches.extend(Some(bytes.clone()).filter(|bytes| !bytes.is_empty()));
+                    Ok(bytes.len())
+                }
+                Some(Err(code)) => Err(*code),
+                None => {
+                    let one_at_least = !has_given && part.bytes_max > 0;
+                    self.state
+                        .read_memory(part, room, one_at_least, &mut batches)
+                        .inspect(|bytes| total += bytes)
+                }
+            };
+            has_given |= matches!(read, Ok(1..));
+            let fetched_part = match read.and_then(|_| self.state.readable(part)) {
+                Ok(partition) => part.fetched(partition, &mut batches),
+                Err(code) => {
+                    batches.clear();
+                    self.state.fetch_error(part.partition, code)
+                }
+            };
+            self.trace_fetched(part, &batches);
+            if let Asker::Peer(peer, request) = here.asker {
+                // What is sent to another node waits on its connection, which has a bound of its own.
+                self.state.answer_read(peer, request, &fetched_part, batches);
+                continue;
+            }
+            self.data.lending.lend(batches.iter().map(Bytes::len).sum());
+            fetched.push((*place, fetched_part, batches));
+        }
+        match here.asker {
+            Asker::Shard(shard, request) if shard == self.state.identity.shard => {
+                self.handle_fetched(shard, request, fetched, effects);
+            }
+            Asker::Shard(shard, request) => {
+                self.peers.fetch_post.push(shard, FetchPost::Answer { request, parts: fetched });
+            }
+            Asker::Peer(..) => {}
+        }
+    }
+}
+
+impl ShardState {
     /// What can be read for a share, in bytes, counted no further than it waits for. An error is told at once, as if it were as much.
     fn bytes_there(&self, here: &LocalFetch) -> usize {
         let mut readable = 0;
@@ -388,129 +519,6 @@ impl ShardHost {
             self.distant_bytes(part) != Ok(0)
                 || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
         })
-    }
-
-    /// Reads a share and hands it to the shard that gathers; first out of segments what lies only there. Waits if too
-    /// much of this shard's memory is out.
-    fn serve_fetch(&mut self, here: LocalFetch, effects: &mut Effects<Mail>) {
-        match self.lending.allowance() {
-            Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
-            // Where nothing is to be given nothing is waited for, and who stops must not wait for clients that do not read.
-            Allowance::Wait if !self.life.is_serving() || !self.has_records(&here) => {
-                self.serve_without_waiting(here, effects);
-            }
-            Allowance::Wait => {
-                let number = self.requests.insert(Waiting::LocalFetch(here));
-                self.lending.wait(number);
-            }
-        }
-    }
-
-    /// Serves the shares of fetches that waited for memory, as far as it has come back. Whether there was one.
-    pub(crate) fn poll_lending(&mut self, effects: &mut Effects<Mail>) -> bool {
-        let mut has_served = false;
-        while let Some((number, bytes)) = self.lending.poll_admitted() {
-            let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else {
-                unreachable!("a share that waits for memory waits for nothing else")
-            };
-            self.serve_within(here, bytes, effects);
-            has_served = true;
-        }
-        has_served
-    }
-
-    fn serve_within(&mut self, mut here: LocalFetch, bytes: usize, effects: &mut Effects<Mail>) {
-        here.bytes_max = here.bytes_max.min(bytes);
-        // Another node that wants no bytes only asks what is committed.
-        let wants_bytes = |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, Asker::Shard(..));
-        let mut in_segments: Vec<usize> = (0..here.parts.len())
-            .filter(|&place| wants_bytes(&here.parts[place].1) && self.lies_in_segment(&here.parts[place].1))
-            .take(SEGMENT_READS_MAX)
-            .collect();
-        let Some(&first_in_segment) = in_segments.first() else {
-            self.hand_over(&here, &BTreeMap::new(), effects);
-            return;
-        };
-        // The first part with records is given a batch in any case. Those before that one have theirs in memory.
-        let first_batch = here.parts[..first_in_segment].iter().find_map(|(_, part)| {
-            let read = self.read_memory(part, 0, part.bytes_max > 0, &mut Vec::new());
-            read.ok().filter(|&bytes| bytes > 0)
-        });
-        // They come first, so segments get only the room that they leave.
-        let in_memory = here.parts[..first_in_segment].iter().filter_map(|(_, part)| {
-            let bytes_max = here.bytes_max.min(part.bytes_max as usize);
-            Some(part.bytes_in(self.readable(part).ok()?, bytes_max).min(bytes_max))
-        });
-        let room = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
-        if room == 0 && first_batch.is_some() {
-            // Reading a segment gives a batch at least, for which there is no room any more.
-            self.hand_over(&here, &BTreeMap::new(), effects);
-        } else {
-            in_segments.truncate((room / SEGMENT_READ_BYTES).max(1));
-            self.read_segments(here, &in_segments, room, effects);
-        }
-    }
-
-    /// Gathers what was `found` in segments, by place in the share, and what lies in memory, and hands it over.
-    pub(crate) fn hand_over(
-        &mut self,
-        here: &LocalFetch,
-        found: &BTreeMap<usize, Result<Bytes, Reason>>,
-        effects: &mut Effects<Mail>,
-    ) {
-        let mut fetched: FetchedParts = Vec::with_capacity(here.parts.len());
-        let mut total = found.values().flatten().map(Bytes::len).sum();
-        let mut has_given = false;
-        for (index, (place, part)) in here.parts.iter().enumerate() {
-            let room = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
-            if self.is_read_elsewhere(here, part.partition) {
-                let one_at_least = !has_given && part.bytes_max > 0;
-                let (fetched_part, bytes) = self.take_distant(part, room, one_at_least);
-                has_given |= !bytes.is_empty();
-                total += bytes.len();
-                self.lending.lend(bytes.len());
-                let batches = Some(bytes).filter(|bytes| !bytes.is_empty()).into_iter().collect();
-                fetched.push((*place, fetched_part, batches));
-                continue;
-            }
-            let mut batches: Vec<Bytes> = Vec::new();
-            let read = match found.get(&index) {
-                Some(Ok(bytes)) => {
-                    batches.extend(Some(bytes.clone()).filter(|bytes| !bytes.is_empty()));
-                    Ok(bytes.len())
-                }
-                Some(Err(code)) => Err(*code),
-                None => {
-                    let one_at_least = !has_given && part.bytes_max > 0;
-                    self.read_memory(part, room, one_at_least, &mut batches).inspect(|bytes| total += bytes)
-                }
-            };
-            has_given |= matches!(read, Ok(1..));
-            let fetched_part = match read.and_then(|_| self.readable(part)) {
-                Ok(partition) => part.fetched(partition, &mut batches),
-                Err(code) => {
-                    batches.clear();
-                    self.fetch_error(part.partition, code)
-                }
-            };
-            self.trace_fetched(part, &batches);
-            if let Asker::Peer(peer, request) = here.asker {
-                // What is sent to another node waits on its connection, which has a bound of its own.
-                self.answer_read(peer, request, &fetched_part, batches);
-                continue;
-            }
-            self.lending.lend(batches.iter().map(Bytes::len).sum());
-            fetched.push((*place, fetched_part, batches));
-        }
-        match here.asker {
-            Asker::Shard(shard, request) if shard == self.identity.shard => {
-                self.handle_fetched(shard, request, fetched, effects);
-            }
-            Asker::Shard(shard, request) => {
-                self.peers.fetch_post.push(shard, FetchPost::Answer { request, parts: fetched });
-            }
-            Asker::Peer(..) => {}
-        }
     }
 
     /// What lies in memory; nothing of what would have to be read out of a segment.

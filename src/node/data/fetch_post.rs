@@ -96,7 +96,7 @@ impl ShardHost {
                 FetchPost::Cancel { request } => self.cancel_fetch_here(from, request, effects),
                 FetchPost::Answer { request, parts } => self.handle_fetched(from, request, parts, effects),
                 FetchPost::Release { segments } => {
-                    self.lending.give_back(segments.iter().map(Bytes::len).sum());
+                    self.data.lending.give_back(segments.iter().map(Bytes::len).sum());
                 }
             }
         }

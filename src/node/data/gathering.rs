@@ -103,7 +103,8 @@ impl ShardHost {
         parts: &mut [(FetchedPart, Vec<Segment>)],
         bytes_max: usize,
     ) {
-        let order = self.connections.get(&id).into_iter().flat_map(|client| client.fetch_order.indexes());
+        let order =
+            self.clients.connections.get(&id).into_iter().flat_map(|client| client.fetch_order.indexes());
         let left_out = leave_out(parts, order, bytes_max);
         if left_out.is_empty() {
             return;
@@ -113,7 +114,7 @@ impl ShardHost {
         let mut over = Vec::new();
         for Segment { bytes, owner, .. } in left_out {
             match owner.filter(|owner| in_answer.contains(owner)) {
-                Some(owner) if owner == self.identity.shard => self.lending.give_back(bytes.len()),
+                Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
                 // The fetch is over there when its answer is sent.
                 Some(owner) => {
                     self.peers.fetch_post.push(owner, FetchPost::Release { segments: vec![bytes] });

@@ -15,12 +15,14 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs}
 
 use super::{OffsetFound, OffsetWanted, PartError, Position};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Asker, Waiting, ticket};
+use crate::native::permissions::refuse_records;
 
 /// Memory that looking into one batch for a time may take.
 const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -90,16 +92,16 @@ impl ShardHost {
         wanted: Vec<OffsetWanted>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let here = self.identity.shard;
+        let here = self.state.identity.shard;
         let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
         let api = form.native_api();
         let mut shares: BTreeMap<ShardId, Vec<(u32, OffsetWanted)>> = BTreeMap::new();
         for (place, part) in (0_u32..).zip(wanted) {
             let refused =
-                api.and_then(|api| self.refuse_records(from, &api, Operation::Describe, part.partition));
+                api.and_then(|api| refuse_records(self, from, &api, Operation::Describe, part.partition));
             match refused {
                 Some(PartError { reason, .. }) => parts[place as usize] = Err(reason),
-                None => shares.entry(self.owner(part.partition)).or_default().push((place, part)),
+                None => shares.entry(self.state.owner(part.partition)).or_default().push((place, part)),
             }
         }
         let missing = shares.values().map(Vec::len).sum();
@@ -108,10 +110,10 @@ impl ShardHost {
             self.peers.stall(full, Asking::Request, from.connection);
             return Flow::Wait;
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if missing == 0 {
-            self.answer_offsets(reply, parts);
+            self.clients.answer_offsets(reply, parts);
             return Flow::Next;
         }
         let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
@@ -138,19 +140,19 @@ impl ShardHost {
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
         let wanted: Vec<OffsetWanted> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
         let mut looking = Looking { asker, share, left: wanted.into_iter().enumerate() };
-        let mut left = self.turns.left();
+        let mut left = self.clients.turns.left();
         if !self.look_on(&mut looking, &mut left, effects) {
-            self.lookings.0.push_back(looking);
+            self.data.lookings.0.push_back(looking);
         }
-        self.turns.set_left(left);
+        self.clients.turns.set_left(left);
     }
 
     /// Goes on looking into partitions, as far as this turn has time for that.
     pub(crate) fn poll_lookings(&mut self, effects: &mut Effects<Mail>) {
-        let mut left = Allowance::new(self.turns.steps());
-        while let Some(mut looking) = self.lookings.0.pop_front() {
+        let mut left = Allowance::new(self.clients.turns.steps());
+        while let Some(mut looking) = self.data.lookings.0.pop_front() {
             if !self.look_on(&mut looking, &mut left, effects) {
-                self.lookings.0.push_front(looking);
+                self.data.lookings.0.push_front(looking);
                 return;
             }
         }
@@ -181,30 +183,32 @@ impl ShardHost {
     ) -> Option<Listed> {
         let OffsetWanted { partition, leader_epoch, position, isolation } = wanted;
         self.adjust_first([partition]);
-        if self.catalog.topic_of(partition).is_none() {
-            return Some(Err(self.why_unknown()));
+        if self.state.catalog.topic_of(partition).is_none() {
+            return Some(Err(self.state.why_unknown()));
         }
         // A copy that is behind would miss records of that time.
         let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
         let is_for_leader = position == Position::End || is_of_time;
-        if is_for_leader || position != Position::Nowhere && self.is_distant(partition) {
-            match self.led_elsewhere(partition) {
+        if is_for_leader || position != Position::Nowhere && self.state.is_distant(partition) {
+            match self.state.led_elsewhere(partition) {
                 Ok(None) => {}
                 // What is here is better than nothing.
-                Err(_) if is_of_time && !self.is_distant(partition) => {}
-                Ok(Some(_)) if self.has_copy(asker, partition) => return Some(Err(Reason::NotLeader)),
-                Ok(Some(peer)) => return self.find_elsewhere(peer, wanted, share, place).err().map(Err),
+                Err(_) if is_of_time && !self.state.is_distant(partition) => {}
+                Ok(Some(_)) if self.state.has_copy(asker, partition) => return Some(Err(Reason::NotLeader)),
+                Ok(Some(peer)) => {
+                    return self.state.find_elsewhere(peer, wanted, share, place).err().map(Err);
+                }
                 Err(code) => return Some(Err(code)),
             }
         }
         if position == Position::LatestTime {
-            self.store.want_newest_times(partition);
+            self.state.store.want_newest_times(partition);
         }
-        let Some(here) = self.store.partition(partition) else {
-            return Some(Err(if self.may_lack_topics() {
+        let Some(here) = self.state.store.partition(partition) else {
+            return Some(Err(if self.state.may_lack_topics() {
                 Reason::NotLeader
             } else {
-                self.why_absent(partition)
+                self.state.why_absent(partition)
             }));
         };
         if let Err(code) = check_epoch(here, leader_epoch) {
@@ -212,8 +216,8 @@ impl ShardHost {
         }
         // It stood still, or has just heard of a newer leader: others may have committed more. Who leads is known here only when this
         // turn ends.
-        let leads = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(partition));
-        let has_lost_it = !here.is_leading() && !leads && self.catalog.is_replicated(partition);
+        let leads = self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(partition));
+        let has_lost_it = !here.is_leading() && !leads && self.state.catalog.is_replicated(partition);
         if position == Position::End && has_lost_it {
             return Some(Err(Reason::NotLeader));
         }
@@ -222,17 +226,19 @@ impl ShardHost {
                 let (end, stored_end) = (here.end_for(isolation), here.high_watermark());
                 // As `ListedOffset::stored_end` has it.
                 let is_told = isolation == Isolation::Committed && end < stored_end;
-                return Some(self.found(
+                return Some(self.state.found(
                     partition,
                     Some((end, TimestampMs(if is_told { stored_end.get() } else { -1 }))),
                 ));
             }
-            Position::Start => return Some(self.found(partition, Some((here.log_start(), TimestampMs(-1))))),
+            Position::Start => {
+                return Some(self.state.found(partition, Some((here.log_start(), TimestampMs(-1)))));
+            }
             Position::EpochEnd(epoch) => return Some(Ok(epoch_end(here, epoch))),
-            Position::Nowhere => return Some(self.found(partition, None)),
+            Position::Nowhere => return Some(self.state.found(partition, None)),
             Position::LatestTime => match latest_time(here) {
                 Some(latest) => latest,
-                None => return Some(self.found(partition, None)),
+                None => return Some(self.state.found(partition, None)),
             },
             Position::Time(time) if time.get() < 0 => return Some(Err(Reason::InvalidRequest)),
             Position::Time(time) => time,
@@ -241,24 +247,19 @@ impl ShardHost {
         None
     }
 
-    /// Whether who asks is another node with a copy: it knows who leads, or soon will, and is not sent on again.
-    fn has_copy(&self, asker: Asker, partition: PartitionId) -> bool {
-        let Asker::Peer(peer, _) = asker else { return false };
-        self.catalog.copies(partition).contains(&peer.node)
-    }
-
     /// Looks for the first record of a time: in segments behind the one based at `behind`, then in memory.
     fn search_time(&mut self, search: TimeSearch, behind: Option<Offset>, effects: &mut Effects<Mail>) {
         let TimeSearch { share, place, partition: id, timestamp, .. } = search;
         let number = self.requests.insert(Waiting::TimeSearch(search));
         let wanted = TimeWanted { timestamp, behind, decompressed_bytes_max: DECOMPRESSED_BYTES_MAX };
-        let listed = match self.store.find_timestamp_in_segment(ticket(number, 0), id, wanted, effects) {
+        let listed = match self.state.store.find_timestamp_in_segment(ticket(number, 0), id, wanted, effects)
+        {
             Ok(true) => return,
             Ok(false) => {
-                let partition = self.store.partition(id);
+                let partition = self.state.store.partition(id);
                 let found = partition
                     .and_then(|partition| partition.find_timestamp(timestamp, DECOMPRESSED_BYTES_MAX));
-                self.found_time(search, found)
+                self.state.found_time(search, found)
             }
             Err(code) => Err(code),
         };
@@ -279,7 +280,7 @@ impl ShardHost {
         match result {
             Ok(Found::Time(None)) => self.search_time(search, Some(base), effects),
             Ok(Found::Time(found)) => {
-                let listed = self.found_time(search, found);
+                let listed = self.state.found_time(search, found);
                 self.handle_listed(share, place, listed, effects);
             }
             // Retention took the segment, or a cut did: the records that are left are looked through anew.
@@ -287,19 +288,6 @@ impl ShardHost {
             Ok(other) => unreachable!("looked for a time and found {other:?}"),
             Err(code) => self.handle_listed(share, place, Err(code), effects),
         }
-    }
-
-    /// A record that its reader is not shown yet counts as not found.
-    fn found_time(&self, search: TimeSearch, found: Option<(Offset, TimestampMs)>) -> Listed {
-        let end = self.store.partition(search.partition).map(|partition| partition.end_for(search.isolation));
-        self.found(search.partition, found.filter(|(offset, _)| end.is_none_or(|end| *offset < end)))
-    }
-
-    fn found(&self, id: PartitionId, found: Option<(Offset, TimestampMs)>) -> Listed {
-        // No record is that late: not an error.
-        let (offset, timestamp) = found.unwrap_or((Offset(-1), TimestampMs(-1)));
-        let epoch = self.store.partition(id).and_then(|partition| partition.epochs().at(offset));
-        Ok(OffsetFound { offset, timestamp, leader_epoch: epoch.unwrap_or(LeaderEpoch(-1)) })
     }
 
     /// One partition of a share was looked into; hands the share over when it was the last.
@@ -320,14 +308,14 @@ impl ShardHost {
         {
             let LocalListOffsets { asker, parts, .. } = listing;
             match asker {
-                Asker::Shard(shard, request) if shard == self.identity.shard => {
+                Asker::Shard(shard, request) if shard == self.state.identity.shard => {
                     self.handle_listed_offsets(request, parts);
                 }
                 Asker::Shard(shard, request) => {
                     effects.push(Effect::Mail { to: shard, mail: Mail::ListedOffsets { request, parts } });
                 }
                 Asker::Peer(peer, request) => {
-                    parts.into_iter().for_each(|(_, listed)| self.answer_find(peer, request, listed));
+                    parts.into_iter().for_each(|(_, listed)| self.state.answer_find(peer, request, listed));
                 }
             }
         }
@@ -346,8 +334,29 @@ impl ShardHost {
             && let Some(Waiting::ListOffsets(ListingOffsets { reply, parts, .. })) =
                 self.requests.remove(number)
         {
-            self.answer_offsets(reply, parts);
+            self.clients.answer_offsets(reply, parts);
         }
+    }
+}
+
+impl ShardState {
+    /// Whether who asks is another node with a copy: it knows who leads, or soon will, and is not sent on again.
+    fn has_copy(&self, asker: Asker, partition: PartitionId) -> bool {
+        let Asker::Peer(peer, _) = asker else { return false };
+        self.catalog.copies(partition).contains(&peer.node)
+    }
+
+    /// A record that its reader is not shown yet counts as not found.
+    fn found_time(&self, search: TimeSearch, found: Option<(Offset, TimestampMs)>) -> Listed {
+        let end = self.store.partition(search.partition).map(|partition| partition.end_for(search.isolation));
+        self.found(search.partition, found.filter(|(offset, _)| end.is_none_or(|end| *offset < end)))
+    }
+
+    fn found(&self, id: PartitionId, found: Option<(Offset, TimestampMs)>) -> Listed {
+        // No record is that late: not an error.
+        let (offset, timestamp) = found.unwrap_or((Offset(-1), TimestampMs(-1)));
+        let epoch = self.store.partition(id).and_then(|partition| partition.epochs().at(offset));
+        Ok(OffsetFound { offset, timestamp, leader_epoch: epoch.unwrap_or(LeaderEpoch(-1)) })
     }
 }
 
@@ -405,8 +414,8 @@ mod tests {
         let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
-        host.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
-        host.catalog.apply(&Change::CreateTopic {
+        host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Change::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
@@ -414,9 +423,9 @@ mod tests {
             configs: Vec::new(),
         });
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
-        host.store.create_replica(partition);
+        host.state.store.create_replica(partition);
         host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(2), leader: Some(NodeId(1)) }]);
-        assert_eq!(host.led_elsewhere(partition), Ok(None), "that is what was known before");
+        assert_eq!(host.state.led_elsewhere(partition), Ok(None), "that is what was known before");
         let mut ask = |position| {
             let wanted = OffsetWanted {
                 partition,

@@ -22,6 +22,7 @@ use ringmain_wire::ids::{PartitionId, ProducerEpoch, ProducerId, ProducerSequenc
 use super::produce::Begun;
 use super::{Acks, PartError, Within};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
 /// A refusal is remembered for so long, and for twice that at most: longer than batches that are under way may wait for room. A client
 /// that has given the batch up has to hear of the gap in the end.
@@ -184,7 +185,7 @@ impl ShardHost {
         let Some((header, is_behind)) = numbered else {
             return self.produce_traced(now, partition, (acks, order, within), batch, ticket);
         };
-        let is_behind = self.refusals.of_partitions.is_behind(now.mono, partition, &header) || is_behind;
+        let is_behind = self.data.refusals.of_partitions.is_behind(now.mono, partition, &header) || is_behind;
         let order = Order::ByBroker { is_behind };
         let mut begun = self.produce_traced(now, partition, (acks, order, within), batch, ticket);
         if let Some(Err(error)) = &mut begun.result {
@@ -197,12 +198,14 @@ impl ShardHost {
                 | Reason::UnknownProducer
                 | Reason::ProducerFenced
                 | Reason::DuplicateSequence => {}
-                _ => self.refusals.of_partitions.note(now.mono, partition, &header),
+                _ => self.data.refusals.of_partitions.note(now.mono, partition, &header),
             }
         }
         begun
     }
+}
 
+impl ShardState {
     /// What is said of a batch that would be refused with `error` for want of copies: not that, if it is there. None where the store has
     /// the answer.
     pub(super) fn unless_stored(

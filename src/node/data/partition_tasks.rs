@@ -121,20 +121,20 @@ impl ShardHost {
         tasks: Vec<(PartitionId, PartitionTask)>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let here = self.identity.shard;
+        let here = self.state.identity.shard;
         let missing = tasks.len();
         let mut shares: BTreeMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = BTreeMap::new();
         for (place, &(partition, task)) in (0_u32..).zip(&tasks) {
-            shares.entry(self.owner(partition)).or_default().push((place, partition, task));
+            shares.entry(self.state.owner(partition)).or_default().push((place, partition, task));
         }
         let mut others = shares.keys().filter(|&&shard| shard != here);
         if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
             self.peers.stall(full, Asking::Request, from.connection);
             return Flow::Wait;
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
-        let change = PendingChange::begin(self, from, || describe(&self.catalog, &tasks));
+        let change = PendingChange::begin(self, from, || describe(&self.state.catalog, &tasks));
         let number = self.requests.insert(Waiting::Tasks(TaskGather {
             reply,
             change,
@@ -179,23 +179,23 @@ impl ShardHost {
         task: PartitionTask,
     ) -> Result<Option<TaskDone>, Reason> {
         self.adjust_first([id]);
-        if self.catalog.topic_of(id).is_none() {
-            return Err(self.why_unknown());
+        if self.state.catalog.topic_of(id).is_none() {
+            return Err(self.state.why_unknown());
         }
         let is_for_any_copy =
-            task == PartitionTask::TellProducers && self.catalog.has_copy(self.identity.node, id);
-        if !is_for_any_copy && self.led_elsewhere(id)?.is_some() {
+            task == PartitionTask::TellProducers && self.state.catalog.has_copy(self.state.identity.node, id);
+        if !is_for_any_copy && self.state.led_elsewhere(id)?.is_some() {
             return Err(Reason::NotLeader);
         }
-        let partition = self.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
+        let partition = self.state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
         match task {
             PartitionTask::TellProducers => Ok(Some(TaskDone::Producers(producers_of(partition)))),
             PartitionTask::DeleteBefore(offset) => {
                 let offset = offset.unwrap_or(partition.high_watermark());
                 let log_start = partition.log_start();
                 if offset > log_start {
-                    self.store.move_log_start(id, offset, Some(ticket(number, place)))?;
-                } else if !self.store.wait_for_deletion(id, offset, ticket(number, place))? {
+                    self.state.store.move_log_start(id, offset, Some(ticket(number, place)))?;
+                } else if !self.state.store.wait_for_deletion(id, offset, ticket(number, place))? {
                     return Ok(Some(TaskDone::LogStart(log_start)));
                 }
                 Ok(None)
@@ -231,7 +231,7 @@ impl ShardHost {
             && let Some(Waiting::LocalTasks(share)) = self.requests.remove(number)
         {
             let LocalTasks { shard, request, parts, .. } = share;
-            if shard == self.identity.shard {
+            if shard == self.state.identity.shard {
                 self.handle_tasks_done(request, parts);
             } else {
                 effects.push(Effect::Mail { to: shard, mail: Mail::TasksDone { request, parts } });
@@ -252,9 +252,10 @@ impl ShardHost {
             && let Some(Waiting::Tasks(TaskGather { reply, change, parts, .. })) =
                 self.requests.remove(number)
         {
-            self.audit
+            self.access
+                .audit
                 .finish_each(change, parts.iter().map(|part| Outcome::of(part.as_ref().err().copied())));
-            self.answer_tasks(reply, parts);
+            self.clients.answer_tasks(reply, parts);
         }
     }
 }

@@ -17,6 +17,7 @@ use super::records::{RecordRules, refuse_batch};
 use super::timestamps::TimeLimits;
 use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::congestion::Demand;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
@@ -26,6 +27,8 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
 use crate::host::stages::ProduceTimes;
+use crate::hot::host::{note_sent_on, note_written, push_back, push_back_peer};
+use crate::native::permissions::refuse_records;
 use crate::peer::Peer;
 
 /// A produce request of a client of this shard.
@@ -76,13 +79,14 @@ impl ShardHost {
         parts: impl Iterator<Item = ProducePart<'a>> + Clone,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let here = self.identity.shard;
-        let elsewhere = parts.clone().map(|part| (self.owner(part.partition), part.batch.len()));
+        let here = self.state.identity.shard;
+        let elsewhere = parts.clone().map(|part| (self.state.owner(part.partition), part.batch.len()));
         let elsewhere = elsewhere.filter(|&(owner, _)| owner != here);
         let (sizes, mut lanes) = (elsewhere.clone().map(|(_, bytes)| bytes), &[Asking::Produce][..]);
         let bulk_slots = sizes.clone().max().map_or(0, |largest| {
-            let outstanding = self.connections.get(&from.connection).map_or(0, Connection::outstanding);
-            let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.identity.shards - 1));
+            let outstanding =
+                self.clients.connections.get(&from.connection).map_or(0, Connection::outstanding);
+            let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.state.identity.shards - 1));
             let slots = bulk_slots(per_shard, outstanding);
             // One request of each connection may always go: a stalled partition can hold all slots.
             if slots > 0 && (outstanding > 0 || acks == Acks::None) {
@@ -94,18 +98,18 @@ impl ShardHost {
         let full = needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane));
         drop(needed);
         if let Some((owner, lane)) = full {
-            self.congestion.keep_turn(from.connection);
+            self.data.congestion.keep_turn(from.connection);
             self.peers.stall(owner, lane, from.connection);
             return Flow::Wait;
         }
         let is_portion = form.is_none();
-        let may_wait = !(is_portion && self.portions.has_waited(now.mono, from.connection));
-        let own = parts.clone().filter(|part| may_wait && self.owner(part.partition) == here);
+        let may_wait = !(is_portion && self.kafka_work.portions.has_waited(now.mono, from.connection));
+        let own = parts.clone().filter(|part| may_wait && self.state.owner(part.partition) == here);
         let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
         if self.must_wait_for_room(now.mono, from.connection, demand) {
             return Flow::Wait;
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let arrived = connection.arrived();
         if !is_portion {
             self.stages.handle_request(now.mono, arrived);
@@ -127,20 +131,20 @@ impl ShardHost {
         self.trace_received(arrived);
         let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
         for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
-            if is_for_leader && self.is_left_to_others(partition) {
+            if is_for_leader && self.state.is_left_to_others(partition) {
                 self.handle_produced(now.mono, number, place, Err(Reason::NotLeader.into()));
                 continue;
             }
             if let Some(api) = api
-                && let Some(error) = self.refuse_records(from, &api, Operation::Write, partition)
+                && let Some(error) = refuse_records(self, from, &api, Operation::Write, partition)
             {
                 self.handle_produced(now.mono, number, place, Err(error));
                 continue;
             }
             if !is_portion {
-                self.push_back(now.mono, from.connection, partition, batch.len());
+                push_back(self, now.mono, from.connection, partition, batch.len());
             }
-            let owner = self.owner(partition);
+            let owner = self.state.owner(partition);
             if owner == here || is_too_large(batch) {
                 let Begun { result, append_time, log_start } = self.produce_for_sender(
                     now,
@@ -177,12 +181,6 @@ impl ShardHost {
             effects.push(Effect::Mail { to: owner, mail });
         }
         Flow::Next
-    }
-
-    /// Whether another node is known to lead a partition.
-    pub(crate) fn is_left_to_others(&self, partition: PartitionId) -> bool {
-        let is_led_here = self.store.partition(partition).is_some_and(|copy| copy.is_led_here());
-        !is_led_here && matches!(self.led_elsewhere(partition), Ok(Some(_)))
     }
 
     /// Batches that another shard accepted for partitions of this one.
@@ -246,10 +244,10 @@ impl ShardHost {
         batch: &[u8],
     ) {
         let number = self.requests.next_number();
-        let has_copy = self.catalog.copies(partition).contains(&peer.node);
-        let is_led_here = !has_copy || matches!(self.led_elsewhere(partition), Ok(None));
+        let has_copy = self.state.catalog.copies(partition).contains(&peer.node);
+        let is_led_here = !has_copy || matches!(self.state.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
-            self.push_back_peer(now.mono, peer, partition);
+            push_back_peer(self, now.mono, peer, partition);
             self.trace_received(now.mono);
             self.produce_traced(
                 now,
@@ -264,7 +262,7 @@ impl ShardHost {
             Begun { result, append_time: None, log_start: Offset(-1) }
         };
         match result {
-            Some(result) => self.answer_peer(peer, request, append_time, result),
+            Some(result) => self.state.answer_peer(peer, request, append_time, result),
             None => drop(self.requests.insert(Waiting::PeerProduce { peer, request, append_time })),
         }
     }
@@ -332,13 +330,13 @@ impl ShardHost {
         let Some(Waiting::Produce(producing)) = self.requests.remove(number) else { return };
         let Producing { connection, reply, parts, arrived, is_portion, .. } = producing;
         if is_portion {
-            self.portions.handle_settled(now, connection, parts);
+            self.kafka_work.portions.handle_settled(now, connection, parts);
         } else if let Some(reply) = reply {
             self.answer_produced(reply, parts, ProduceTimes { arrived, settled: now });
         } else if parts.iter().any(|part| part.result.is_err()) {
             // Nobody would be told: the client notices the lost connection and refreshes its metadata, as with Kafka.
-            self.connections.entry(connection).and_modify(Connection::close);
-            self.touched.push(connection);
+            self.clients.connections.entry(connection).and_modify(Connection::close);
+            self.clients.touched.push(connection);
         }
     }
 
@@ -353,10 +351,10 @@ impl ShardHost {
     ) -> Begun {
         self.stages.handle_batch();
         self.adjust_first([partition]);
-        let log_start = self.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
+        let log_start = self.state.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
         let refused = |error| Begun { result: Some(Err(error)), append_time: None, log_start };
-        let Some(topic) = self.catalog.topic_of(partition) else {
-            return refused(self.why_unknown().into());
+        let Some(topic) = self.state.catalog.topic_of(partition) else {
+            return refused(self.state.why_unknown().into());
         };
         if topic.is_internal() {
             let message =
@@ -370,7 +368,7 @@ impl ShardHost {
         };
         let checked = check_produced(batch, limits).map_err(refuse_batch);
         let checked =
-            checked.and_then(|header| Ok((header, self.record_judge.judge(now.mono, batch, &rules)?)));
+            checked.and_then(|header| Ok((header, self.data.record_judge.judge(now.mono, batch, &rules)?)));
         let (mut header, newest) = match checked {
             Ok(checked) => checked,
             Err(error) => return refused(error),
@@ -395,16 +393,16 @@ impl ShardHost {
         } else {
             batch
         };
-        match self.led_elsewhere(partition) {
+        match self.state.led_elsewhere(partition) {
             Ok(None) => {}
             // Kafka's clients go to the leader themselves.
             Ok(Some(_)) if order != Order::ByClient || within != Within::Nothing => {
                 return refused(Reason::NotLeader.into());
             }
             Ok(Some(peer)) => {
-                return match self.send_on(peer, partition, acks, batch, ticket) {
+                return match self.state.send_on(peer, partition, acks, batch, ticket) {
                     Ok(unanswered) => {
-                        self.note_sent_on(now.mono, partition, header.records, batch.len(), unanswered);
+                        note_sent_on(self, now.mono, partition, header.records, batch.len(), unanswered);
                         Begun { result: None, append_time: None, log_start }
                     }
                     Err(code) => refused(code.into()),
@@ -413,18 +411,18 @@ impl ShardHost {
             Err(code) => return refused(code.into()),
         }
         if acks == Acks::All
-            && let Some(error) = self.refuse_where_stuck(partition)
-            && let Some(error) = self.unless_stored(partition, &header, error)
+            && let Some(error) = self.state.refuse_where_stuck(partition)
+            && let Some(error) = self.state.unless_stored(partition, &header, error)
         {
             return refused(error);
         }
         let needed = topic.min_insync_replicas();
         if acks == Acks::All && needed > 1 {
-            let in_sync = self.copies_in_sync(now.mono, partition);
+            let in_sync = self.state.copies_in_sync(now.mono, partition);
             if in_sync < needed as usize {
                 let never = topic.in_sync_problem().map(PartError::never_enough_copies);
                 let error = never.unwrap_or_else(|| PartError::too_few_copies(in_sync, needed));
-                if let Some(error) = self.unless_stored(partition, &header, error) {
+                if let Some(error) = self.state.unless_stored(partition, &header, error) {
                     return refused(error);
                 }
             }
@@ -436,16 +434,24 @@ impl ShardHost {
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
         let (bytes, batch) = (batch.len(), (&header, batch));
-        let result = match self.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
+        let result = match self.state.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
             ProduceOutcome::Waiting => {
-                self.note_written(now.mono, partition, header.records, bytes);
+                note_written(self, now.mono, partition, header.records, bytes);
                 None
             }
             ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),
-            ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.refuse_without_room())),
+            ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.state.refuse_without_room())),
             ProduceOutcome::Refused(code) => Some(Err(code.into())),
         };
         Begun { result, append_time, log_start }
+    }
+}
+
+impl ShardState {
+    /// Whether another node is known to lead a partition.
+    pub(crate) fn is_left_to_others(&self, partition: PartitionId) -> bool {
+        let is_led_here = self.store.partition(partition).is_some_and(|copy| copy.is_led_here());
+        !is_led_here && matches!(self.led_elsewhere(partition), Ok(Some(_)))
     }
 }
 

@@ -11,6 +11,7 @@ use ringmain_wire::ids::Offset;
 
 use super::FetchPart;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{FetchReading, LocalFetch, Waiting, of_ticket, ticket};
 
@@ -35,12 +36,6 @@ impl FetchReading {
 }
 
 impl ShardHost {
-    /// Whether the records that a part of a fetch wants next lie only in a segment.
-    pub(crate) fn lies_in_segment(&self, part: &FetchPart) -> bool {
-        self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
-            && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)
-    }
-
     /// Reads the given parts of a share out of segments, each its part of `room`, in bytes.
     pub(crate) fn read_segments(
         &mut self,
@@ -52,9 +47,10 @@ impl ShardHost {
         let room = room / places.len();
         let wanted: Vec<(usize, FetchPart)> =
             places.iter().map(|&place| (place, here.parts[place].1)).collect();
-        let forgotten = wanted.iter().map(|(place, part)| (*place, self.last_forgotten(part))).collect();
+        let forgotten =
+            wanted.iter().map(|(place, part)| (*place, self.state.last_forgotten(part))).collect();
         let reading = FetchReading { here, found: BTreeMap::new(), forgotten, missing: 0, room };
-        self.lending.lend(reading.set_aside_bytes());
+        self.data.lending.lend(reading.set_aside_bytes());
         let number = self.requests.insert(Waiting::FetchReading(reading));
         for (place, part) in wanted {
             self.read_segment_for(number, place, part, room, effects);
@@ -75,7 +71,8 @@ impl ShardHost {
     ) {
         let bytes_max = room.min(part.bytes_max as usize);
         let FetchPart { partition, offset, .. } = part;
-        let started = self.store.read_segment(ticket(number, place), partition, offset, bytes_max, effects);
+        let started =
+            self.state.store.read_segment(ticket(number, place), partition, offset, bytes_max, effects);
         if let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number) {
             match started {
                 Ok(()) => reading.missing += 1,
@@ -129,10 +126,10 @@ impl ShardHost {
     /// A part of a fetch goes on behind what compaction has left no record of.
     fn read_behind(&mut self, gap: Gap, effects: &mut Effects<Mail>) {
         let Gap { number, place, part, batches, room } = gap;
-        if self.lies_in_segment(&part) {
+        if self.state.lies_in_segment(&part) {
             return self.read_segment_for(number, place, part, room, effects);
         }
-        let is_at_end = self.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
+        let is_at_end = self.state.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
         // Our own clients count on from such batches, and so learn that they have come to the end. Kafka's ask again, or read again what they had.
         if is_at_end
             && !part.from_leader
@@ -162,16 +159,24 @@ impl ShardHost {
         else {
             return None;
         };
-        self.lending.give_back(reading.set_aside_bytes());
+        self.data.lending.give_back(reading.set_aside_bytes());
         for (place, forgotten) in &reading.forgotten {
             // It may have records of which nobody knows any more that they are aborted. Its reader asks again.
-            if self.last_forgotten(&reading.here.parts[*place].1) != *forgotten
+            if self.state.last_forgotten(&reading.here.parts[*place].1) != *forgotten
                 && let Some(Ok(batches)) = reading.found.get_mut(place)
             {
                 batches.clear();
             }
         }
         Some(reading)
+    }
+}
+
+impl ShardState {
+    /// Whether the records that a part of a fetch wants next lie only in a segment.
+    pub(crate) fn lies_in_segment(&self, part: &FetchPart) -> bool {
+        self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
+            && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)
     }
 
     fn last_forgotten(&self, part: &FetchPart) -> Option<Offset> {

@@ -16,7 +16,7 @@ use crate::traces::{self, Outlet, Progress, Traces};
 impl ShardHost {
     /// Its spans go there, if anywhere.
     pub fn set_traces(&mut self, outlet: Option<Outlet>) {
-        self.traces = outlet.map(|outlet| Box::new(Traces::new(self.identity.shard, outlet)));
+        self.traces = outlet.map(|outlet| Box::new(Traces::new(self.state.identity.shard, outlet)));
     }
 
     /// The batches that are produced next have been on this node since then.
@@ -43,24 +43,25 @@ impl ShardHost {
         let Some(traces) = &mut self.traces else {
             return self.produce_here(now, partition, terms, batch, ticket);
         };
-        traces.open(now.mono, &mut self.record_judge.sieve);
-        let end_before = self.store.partition(partition).map(Partition::end);
+        traces.open(now.mono, &mut self.data.record_judge.sieve);
+        let end_before = self.state.store.partition(partition).map(Partition::end);
         let begun = self.produce_here(now, partition, terms, batch, ticket);
-        if !self.traces.as_mut().is_some_and(|traces| traces.close(&mut self.record_judge.sieve)) {
+        if !self.traces.as_mut().is_some_and(|traces| traces.close(&mut self.data.record_judge.sieve)) {
             return begun;
         }
         let header = BatchHeader::parse(batch).expect("its records were read");
         let is_waiting = begun.result.is_none();
-        let is_forwarded = is_waiting && self.is_left_to_others(partition);
-        let log = self.store.partition(partition).filter(|log| is_waiting && Some(log.end()) != end_before);
+        let is_forwarded = is_waiting && self.state.is_left_to_others(partition);
+        let log =
+            self.state.store.partition(partition).filter(|log| is_waiting && Some(log.end()) != end_before);
         let appended = log.filter(|_| !is_forwarded).map(|log| {
             let base_offset = Offset(log.end().get() - i64::from(header.records));
             (base_offset, log.leader_epoch())
         });
-        let topic = self.catalog.topic_of(partition).map_or("", |topic| &topic.name);
+        let topic = self.state.catalog.topic_of(partition).map_or("", |topic| &topic.name);
         if let Some(traces) = &mut self.traces {
             let begun = traces::Begun { ticket, topic, partition, header, appended, is_forwarded };
-            traces.handle_begun(now.mono, &mut self.record_judge.sieve, &begun);
+            traces.handle_begun(now.mono, &mut self.data.record_judge.sieve, &begun);
         }
         if let Some(result) = &begun.result {
             self.trace_settled(now.mono, ticket, result);
@@ -72,7 +73,7 @@ impl ShardHost {
     pub(crate) fn trace_progress(&mut self, now: Mono) {
         let Some(traces) = &mut self.traces else { return };
         traces.handle_progress(now, |partition| {
-            let log = self.store.partition(partition)?;
+            let log = self.state.store.partition(partition)?;
             Some(if log.is_replicated() {
                 // What a later leader commits at that offset may be something else.
                 let replicated = log.is_led_here().then(|| log.high_watermark());

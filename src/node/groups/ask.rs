@@ -75,7 +75,7 @@ impl ShardHost {
         if matches!(request, Request::List(_)) && !self.groups.lists.begin(from.connection) {
             return Flow::Wait;
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if let Request::List(ListGroups { prefix, .. }) = request {
             self.begin_list(now, Reader::Client(reply), prefix, original);
@@ -121,14 +121,14 @@ impl ShardHost {
         form: Form,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
         let several = GroupGather::Several(SeveralAnswers::new(from.clone(), Reply { key, form }));
         let number = self.requests.insert(Waiting::Groups(several));
         self.put_questions(now, number, &mut Allowance::new(FIRST_STEPS), effects);
         if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
             && !several.has_asked_all()
-            && let Some(connection) = self.connections.get_mut(&from.connection)
+            && let Some(connection) = self.clients.connections.get_mut(&from.connection)
         {
             // What follows may be meant to come behind all of it.
             connection.wait_for(key);
@@ -145,12 +145,12 @@ impl ShardHost {
         request: Request,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else {
+        let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
             // Metadata may be behind without this node knowing it, and who is told of no offsets reads all records again: the controller
             // has to say whether there is a log.
-            if request.begins_group() || request.wants_stable() && self.cluster.is_some() {
+            if request.begins_group() || request.wants_stable() && self.state.cluster.is_some() {
                 self.groups.topic_creation.questions.push((number, place, request));
-            } else if self.may_lack_topics() {
+            } else if self.state.may_lack_topics() {
                 // There may be a log, of which this node has not heard.
                 self.handle_group_answer(number, place, request.refuse(GroupError::NotCoordinator));
             } else {
@@ -167,7 +167,7 @@ impl ShardHost {
         if self.ask_other_node(now, number, id, &request) {
             return;
         }
-        self.ask_shard(now, self.owner(id), (number, place), Some(id.index), request, effects);
+        self.ask_shard(now, self.state.owner(id), (number, place), Some(id.index), request, effects);
     }
 
     /// Asks the coordinators of a shard of this node.
@@ -180,7 +180,7 @@ impl ShardHost {
         ask: Request,
         effects: &mut Effects<Mail>,
     ) {
-        if shard == self.identity.shard {
+        if shard == self.state.identity.shard {
             let asker = Asker::Shard { shard, request, place };
             self.ask_coordinator(now, asker, partition, ask, effects);
         } else {
@@ -211,8 +211,8 @@ impl ShardHost {
             // An empty partition is read at once.
             self.poll_seat(now, partition, effects);
         }
-        let may_lack_topics = self.may_lack_topics();
-        let topics = Judge::new(&self.catalog, self.login_desk.logins.demand);
+        let may_lack_topics = self.state.may_lack_topics();
+        let topics = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
         if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &ask
             && may_lack_topics
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
@@ -254,10 +254,10 @@ impl ShardHost {
                 return self.transactions.answer_number(number, TransactionErrorCode::Loading);
             }
             Asker::Node { peer, request, form } => {
-                return self.answer_other_node(peer, request, form.group_answer(answer));
+                return self.state.answer_other_node(peer, request, form.group_answer(answer));
             }
         };
-        if shard == self.identity.shard {
+        if shard == self.state.identity.shard {
             self.handle_group_answer(request, place, answer);
         } else {
             self.groups.post.push(shard, GroupPost::Answer { request, place, answer });
@@ -266,18 +266,18 @@ impl ShardHost {
 
     /// A coordinator has answered.
     pub(super) fn handle_group_answer(&mut self, number: RequestNumber, place: u32, answer: Answer) {
-        let judge = Judge::new(&self.catalog, self.login_desk.logins.demand);
+        let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
         match (self.requests.get_mut(number), answer) {
             (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
                 if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
                     self.requests.remove(number)
                 {
-                    audit::finish(&mut self.audit, change, &answer);
+                    audit::finish(&mut self.access.audit, change, &answer);
                     self.answer_group(reply, answer);
                 }
             }
             (Some(Waiting::Groups(GroupGather::Several(several))), answer) => {
-                audit::finish(&mut self.audit, several.take_change(place), &answer);
+                audit::finish(&mut self.access.audit, several.take_change(place), &answer);
                 several.handle_answer(place, answer, judge);
                 self.settle_answers(number);
             }
@@ -297,7 +297,7 @@ impl ShardHost {
         } else if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
             self.requests.remove(number)
         {
-            audit::finish_remote(&mut self.audit, change, &frame);
+            audit::finish_remote(&mut self.access.audit, change, &frame);
             self.answer_group_frame(reply.key, frame);
         }
     }

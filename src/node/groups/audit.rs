@@ -104,8 +104,8 @@ mod tests {
         let mut logged = |api: Api, request: &Request, answer| {
             let host = node.shard_mut(0);
             let change =
-                PendingChange::begin(host, host.requester(connection).unwrap(), || describe(request));
-            finish_remote(&mut host.audit, change, &Form::new(api.number(), 1).group_answer(answer));
+                PendingChange::begin(host, host.clients.requester(connection).unwrap(), || describe(request));
+            finish_remote(&mut host.access.audit, change, &Form::new(api.number(), 1).group_answer(answer));
             take_lines().iter().map(|line| line.split(" user=").next().unwrap()).collect::<String>()
         };
         let delete = Request::Delete("g".to_owned());

@@ -15,14 +15,19 @@ pub(super) type Told = (Asker, Vec<TopicOffsets>);
 impl ShardHost {
     /// Tells offsets of a group that is kept in that partition, as soon as that is known to be led here still.
     pub(super) fn answer_when_certain(&mut self, now: Mono, id: PartitionId, told: Told) {
-        let released = self.groups.uncertain.hold(now, self.cluster.as_mut(), &self.store, id, told);
+        let released =
+            self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, told);
         self.tell_offsets(released);
     }
 
     /// Gives the answers that have waited enough.
     pub(super) fn poll_uncertain_offsets(&mut self, now: Mono) {
-        let released =
-            self.groups.uncertain.release(now, self.cluster.as_ref(), &self.store, self.groups.is_closing);
+        let released = self.groups.uncertain.release(
+            now,
+            self.state.cluster.as_ref(),
+            &self.state.store,
+            self.groups.is_closing,
+        );
         self.tell_offsets(released);
     }
 

@@ -18,6 +18,7 @@ use super::list::Reader;
 use crate::cluster::relay::Relayed;
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::Waiting;
 use crate::native;
@@ -47,7 +48,7 @@ impl ShardHost {
         partition: PartitionId,
         request: &Request,
     ) -> bool {
-        if self.cluster.is_none() {
+        if self.state.cluster.is_none() {
             return false;
         }
         let Some(original) = self.original(number) else { return false };
@@ -58,13 +59,14 @@ impl ShardHost {
                 | Request::DeleteOffsets(_)
                 | Request::Delete(_)
         );
-        let reads_late = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
+        let reads_late =
+            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
         if changes_offsets && reads_late {
             // Its client may have gone on through another node meanwhile, and this would take the group back. If not, it asks again.
             self.handle_group_answer(number, 0, request.refuse(GroupError::NotCoordinator));
             return true;
         }
-        match self.led_elsewhere(partition) {
+        match self.state.led_elsewhere(partition) {
             Ok(Some(peer)) => self.ask_there(now, (number, 0), peer, &original, request),
             // A coordinator of this node says that it is none.
             _ => false,
@@ -73,7 +75,7 @@ impl ShardHost {
 
     /// Asks all other nodes for the groups that they coordinate.
     pub(super) fn ask_others_for_list(&mut self, now: Now, number: RequestNumber, original: &Original) {
-        let peers = self.other_coordinators();
+        let peers = self.state.other_coordinators();
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
         let peers: Vec<(u32, Peer)> = match peers {
             Ok(peers) => peers.into_iter().map(|peer| (list.expect_other(), peer)).collect(),
@@ -87,14 +89,6 @@ impl ShardHost {
         }
     }
 
-    /// The shards of other nodes that coordinate groups.
-    fn other_coordinators(&self) -> Result<BTreeSet<Peer>, GroupError> {
-        let partitions =
-            self.catalog.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
-        let leaders = partitions.map(|id| self.led_elsewhere(id).map_err(|_| GroupError::NotCoordinator));
-        leaders.filter_map(Result::transpose).collect()
-    }
-
     fn ask_there(
         &mut self,
         now: Now,
@@ -103,7 +97,7 @@ impl ShardHost {
         original: &Original,
         request: &Request,
     ) -> bool {
-        let Some(question) = self.cluster.as_mut().map(|cluster| cluster.remote.next_number()) else {
+        let Some(question) = self.state.cluster.as_mut().map(|cluster| cluster.remote.next_number()) else {
             return false;
         };
         let Original { form, body } = original;
@@ -112,7 +106,7 @@ impl ShardHost {
         let due = now.mono + if waits_for_members { MEMBERS_COME_WITHIN } else { ANSWERED_WITHIN };
         let is_sent =
             self.send_to_any(peer, Some((question, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
-        let Some(cluster) = self.cluster.as_mut().filter(|_| is_sent) else { return false };
+        let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
         let otherwise = request.refuse(GroupError::NotCoordinator);
         let waiting = WaitingForGroup { request: number, place, otherwise };
         cluster.remote.insert(question, peer, due, RemoteRequest::Group(waiting));
@@ -131,11 +125,11 @@ impl ShardHost {
         let ask = Api::from_number(api).and_then(|api| native::group_question(api, frame.payload).ok()?);
         let Some(ask) = ask else {
             // In words of a later version.
-            return self.answer_other_node(from, request, Bytes::new());
+            return self.state.answer_other_node(from, request, Bytes::new());
         };
         let form = native::Form::new(api, correlation);
         let asker = Asker::Node { peer: from, request, form };
-        let partitions = self.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
+        let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {
             (Request::List(ListGroups { prefix, .. }), _) => {
                 self.begin_list(now, Reader::Node { peer: from, request, form }, prefix, None);
@@ -149,16 +143,6 @@ impl ShardHost {
         }
     }
 
-    /// Sends the frame for a client back to the node that it has asked.
-    pub(super) fn answer_other_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
-        let Some(links) = &mut self.links else { return };
-        let body = GroupAnswered { request };
-        if links.send(peer, encode(Kind::GroupAnswered, &body, [frame])).is_err() {
-            // Where the way back is lost, the other node has given the question up; where it is full, its client asks again.
-            let _ = links.send(peer, encode(Kind::GroupAnswered, &body, []));
-        }
-    }
-
     /// Another node has answered.
     pub(crate) fn handle_group_answered(&mut self, frame: &PeerFrame<'_>) {
         let Ok(GroupAnswered { request }) = frame::decode(frame.body) else { return };
@@ -168,7 +152,7 @@ impl ShardHost {
     /// The same of a request of this shard.
     pub(crate) fn handle_group_told(&mut self, request: u64, answer: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
-        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
+        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = asked else { return };
         if matches!(frame::split(&answer, u32::MAX), Ok(Some(_))) {
             self.handle_answer_from_elsewhere(waiting.request, waiting.place, answer);
@@ -181,5 +165,25 @@ impl ShardHost {
     pub(crate) fn handle_group_unanswered(&mut self, waiting: WaitingForGroup) {
         let WaitingForGroup { request, place, otherwise } = waiting;
         self.handle_group_answer(request, place, otherwise);
+    }
+}
+
+impl ShardState {
+    /// The shards of other nodes that coordinate groups.
+    fn other_coordinators(&self) -> Result<BTreeSet<Peer>, GroupError> {
+        let partitions =
+            self.catalog.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
+        let leaders = partitions.map(|id| self.led_elsewhere(id).map_err(|_| GroupError::NotCoordinator));
+        leaders.filter_map(Result::transpose).collect()
+    }
+
+    /// Sends the frame for a client back to the node that it has asked.
+    pub(super) fn answer_other_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
+        let Some(links) = &mut self.links else { return };
+        let body = GroupAnswered { request };
+        if links.send(peer, encode(Kind::GroupAnswered, &body, [frame])).is_err() {
+            // Where the way back is lost, the other node has given the question up; where it is full, its client asks again.
+            let _ = links.send(peer, encode(Kind::GroupAnswered, &body, []));
+        }
     }
 }

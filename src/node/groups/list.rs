@@ -248,12 +248,12 @@ impl ShardHost {
         prefix: String,
         original: Option<Original>,
     ) {
-        let has_log = self.catalog.by_name(OFFSETS_TOPIC).is_some();
+        let has_log = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         let shards = match reader {
             // Where there is no log there are no groups.
             _ if !has_log => 0..0,
-            Reader::Client(_) => 0..self.identity.shards,
-            Reader::Node { .. } => self.identity.shard.get()..self.identity.shard.get() + 1,
+            Reader::Client(_) => 0..self.state.identity.shards,
+            Reader::Node { .. } => self.state.identity.shard.get()..self.state.identity.shard.get() + 1,
         };
         let list = GroupList::new(reader, prefix, shards.map(ShardId));
         let number = self.requests.insert(Waiting::Groups(GroupGather::List(list)));
@@ -273,11 +273,11 @@ impl ShardHost {
     ) {
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
         list.leave_line();
-        let judge = Judge::new(&self.catalog, self.login_desk.logins.demand);
+        let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
         match &list.reader {
             // Whoever asks for its client leaves out what that one may not see.
             Reader::Node { .. } => list.merge(left, |_| true),
-            Reader::Client(reply) => match self.connections.get(&reply.key.connection) {
+            Reader::Client(reply) => match self.clients.connections.get(&reply.key.connection) {
                 Some(connection) => {
                     let client = connection.client();
                     let sees_all = judge.shows(client, Resource::CLUSTER);
@@ -302,11 +302,11 @@ impl ShardHost {
             Reader::Client(Reply { key, form }) => {
                 self.answer(key, form.listing(told));
                 if self.groups.lists.end(key.connection) {
-                    self.turns.postpone(key.connection);
+                    self.clients.turns.postpone(key.connection);
                 }
             }
             Reader::Node { peer, request, form } => {
-                self.answer_other_node(peer, request, form.listing(told));
+                self.state.answer_other_node(peer, request, form.listing(told));
             }
         }
     }

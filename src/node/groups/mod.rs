@@ -298,13 +298,13 @@ impl ShardHost {
         let change = match change {
             Change::DeleteTopic { id } => {
                 let at = at.filter(|at| at.get() > 0);
-                self.catalog.by_id(*id).map(|topic| TopicChange::Deleted {
+                self.state.catalog.by_id(*id).map(|topic| TopicChange::Deleted {
                     topic: topic.name.clone(),
                     id: Some(*id),
                     at,
                 })
             }
-            Change::AddPartitions { id, partitions } => self.catalog.by_id(*id).map(|topic| {
+            Change::AddPartitions { id, partitions } => self.state.catalog.by_id(*id).map(|topic| {
                 let partitions = topic.partitions..*partitions;
                 TopicChange::Grown { topic: topic.name.clone(), id: *id, partitions }
             }),
@@ -318,7 +318,7 @@ impl ShardHost {
                 None
             }
             Change::SetUser { name, user, .. } => {
-                if self.catalog.users().get(name).is_some_and(|known| known.is_super) != user.is_super {
+                if self.state.catalog.users().get(name).is_some_and(|known| known.is_super) != user.is_super {
                     self.groups.handle_permissions();
                 }
                 None
@@ -337,7 +337,7 @@ impl ShardHost {
         self.poll_offsets_topic(now, effects);
         self.answer_who_waits(now, effects);
         // Whoever stops leaves nothing for another turn.
-        let steps = if self.groups.is_closing { usize::MAX } else { self.turns.steps() };
+        let steps = if self.groups.is_closing { usize::MAX } else { self.clients.turns.steps() };
         let (mut left, mut left_for_answers) = (Allowance::new(steps), Allowance::new(steps));
         loop {
             while !self.groups.is_idle(now.mono) {

@@ -100,7 +100,7 @@ impl ShardHost {
 
     /// Answers requests that have waited. What is left after that is for those that come until the next turn ends.
     pub(super) fn answer_who_waits(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.groups.pieces.renew(self.turns.steps());
+        self.groups.pieces.renew(self.clients.turns.steps());
         // Where the shard stops all are refused at once.
         while (self.groups.pieces.left.is_left() || self.groups.is_closing)
             && let Some((asker, partition, ask)) = self.groups.pieces.asked.pop_front()
@@ -188,7 +188,7 @@ impl ShardHost {
         match self.requests.get_mut(number) {
             Some(Waiting::Groups(GroupGather::Several(several))) => {
                 several.leave_line();
-                if !self.connections.contains_key(&several.reply().key.connection) {
+                if !self.clients.connections.contains_key(&several.reply().key.connection) {
                     several.give_up();
                 }
                 self.put_questions(now, number, left, effects);
@@ -210,7 +210,11 @@ impl ShardHost {
         }
         let Some(partition) = self.groups.pieces.busy.pop_front() else { return false };
         if let Some(coordinator) = self.groups.seats.get_mut(&partition).and_then(Seat::coordinator) {
-            coordinator.work(now, &Judge::new(&self.catalog, self.login_desk.logins.demand), left);
+            coordinator.work(
+                now,
+                &Judge::new(&self.state.catalog, self.access.login_desk.logins.demand),
+                left,
+            );
             self.groups.touched.insert(partition);
         }
         true

@@ -19,6 +19,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 use super::pieces::Pieces;
 use super::refusal;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::permissions::Judge;
 use crate::host::requests::{Waiting, ticket};
@@ -184,7 +185,7 @@ impl Seat {
 impl ShardHost {
     /// Lets the coordinator of a partition go on, or whoever reads for it.
     pub(super) fn poll_seat(&mut self, now: Now, index: PartitionIndex, effects: &mut Effects<Mail>) {
-        let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else { return };
+        let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else { return };
         let id = PartitionId::new(topic.id, index);
         // Taken out while the shard works for it.
         let Some(mut seat) = self.groups.seats.remove(&index) else { return };
@@ -193,9 +194,9 @@ impl ShardHost {
             if seat.is_loading() {
                 self.load(now, id, &mut seat, effects);
             }
-            self.forget_topics(now, &mut seat);
+            self.state.forget_topics(now, &mut seat);
             if let Some(coordinator) = seat.coordinator() {
-                let ahead = self.store.held_back().map_or(Duration::ZERO, |held_back| held_back.ahead);
+                let ahead = self.state.store.held_back().map_or(Duration::ZERO, |held_back| held_back.ahead);
                 coordinator.set_clock_ahead(ahead);
                 coordinator.handle_time(now);
             }
@@ -251,7 +252,7 @@ impl ShardHost {
             seat.resume = Some(now.mono + RETRY_AFTER);
             return;
         }
-        let Some(partition) = self.store.partition(id) else {
+        let Some(partition) = self.state.store.partition(id) else {
             seat.fail(id.index, &Reason::UnknownTopicOrPartition);
             return;
         };
@@ -266,7 +267,7 @@ impl ShardHost {
                 let seed = self.groups.draw_seed();
                 Box::new(Coordinator::new(now, self.groups.settings.clone(), seed))
             });
-            let topics = Judge::new(&self.catalog, self.login_desk.logins.demand);
+            let topics = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
             while loading.restore_next(now, coordinator, &topics) {
                 self.groups.pieces.note_loading(GROUP_STEPS);
                 if !self.groups.pieces.can_load() {
@@ -282,7 +283,7 @@ impl ShardHost {
             return;
         }
         let mut batches = Vec::new();
-        match self.store.read(id, from, CHUNK_BYTES, true, &mut batches) {
+        match self.state.store.read(id, from, CHUNK_BYTES, true, &mut batches) {
             Ok(Read::Given(_)) => {
                 untaken.pieces.extend(batches);
                 seat.take(id.index, &mut self.groups.pieces);
@@ -290,7 +291,7 @@ impl ShardHost {
             }
             Ok(Read::InSegment) => {
                 let number = self.requests.insert(Waiting::GroupsRead(seat.id));
-                match self.store.read_segment(ticket(number, 0), id, from, CHUNK_BYTES, effects) {
+                match self.state.store.read_segment(ticket(number, 0), id, from, CHUNK_BYTES, effects) {
                     Ok(()) => *is_waiting = true,
                     Err(code) => {
                         self.requests.remove(number);
@@ -313,24 +314,12 @@ impl ShardHost {
         let grown = self.groups.grown_lately(now).filter(|change| !changes.contains(change));
         grown.for_each(|change| coordinator.handle_topic(now, change.clone()));
         changes.into_iter().for_each(|change| coordinator.handle_topic(now, change));
-        let delay = if self.cluster.is_some() { METADATA_COMES_WITHIN } else { Duration::ZERO };
+        let delay = if self.state.cluster.is_some() { METADATA_COMES_WITHIN } else { Duration::ZERO };
         seat.topics_checked_at = Some(now.mono + delay);
         if coordinator.groups() > 0 {
             tracing::debug!(%index, groups = coordinator.groups(), unknown, "consumer groups are loaded");
         }
         seat.state = State::Serving(coordinator);
-    }
-
-    /// A topic may have gone after its offsets were kept and before that was written down.
-    fn forget_topics(&self, now: Now, seat: &mut Seat) {
-        if seat.topics_checked_at.take_if(|at| *at <= now.mono).is_none() {
-            return;
-        }
-        if self.may_lack_topics() {
-            seat.topics_checked_at = Some(now.mono + METADATA_COMES_WITHIN);
-        } else if let Some(coordinator) = seat.coordinator() {
-            coordinator.forget_unknown_topics(now);
-        }
     }
 
     /// Gives the log what there is room for. Whether something may have come of that.
@@ -345,7 +334,13 @@ impl ShardHost {
             let number = self.requests.insert(Waiting::GroupsAppend(seat.id, append.number));
             let terms =
                 Terms { until: Until::Committed, newcomers: Newcomers::AtZero, enrolled: append.enrolled };
-            match self.store.produce_on(terms, id, (&header, &append.batch), None, Some(ticket(number, 0))) {
+            match self.state.store.produce_on(
+                terms,
+                id,
+                (&header, &append.batch),
+                None,
+                Some(ticket(number, 0)),
+            ) {
                 ProduceOutcome::Waiting => {}
                 ProduceOutcome::Duplicate(_) => unreachable!("coordinators are no idempotent producers"),
                 ProduceOutcome::Refused(Reason::OverBudget) if *until > now.mono => {
@@ -362,6 +357,20 @@ impl ShardHost {
             seat.backlog.pop_front();
         }
         has_failed
+    }
+}
+
+impl ShardState {
+    /// A topic may have gone after its offsets were kept and before that was written down.
+    fn forget_topics(&self, now: Now, seat: &mut Seat) {
+        if seat.topics_checked_at.take_if(|at| *at <= now.mono).is_none() {
+            return;
+        }
+        if self.may_lack_topics() {
+            seat.topics_checked_at = Some(now.mono + METADATA_COMES_WITHIN);
+        } else if let Some(coordinator) = seat.coordinator() {
+            coordinator.forget_unknown_topics(now);
+        }
     }
 }
 

@@ -55,7 +55,7 @@ fn write(host: &mut ShardHost, record: &Record) {
     let batch = builder.finish().unwrap();
     let header = BatchHeader::parse(&batch).unwrap();
     let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
-    assert_eq!(host.store.produce(id, &header, &batch, None, None), ProduceOutcome::Waiting);
+    assert_eq!(host.state.store.produce(id, &header, &batch, None, None), ProduceOutcome::Waiting);
 }
 
 #[test]
@@ -83,9 +83,9 @@ fn nobody_is_warned_of_a_topic_that_another_shard_was_faster_to_create() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
     let refusal = Refusal { reason: Reason::TopicExists, message: "it exists".to_owned() };
     let decision = Err(refusal);
-    assert_eq!(host.lacks_offsets_topic(&decision), Some("it exists"));
-    host.catalog.apply(&create(1, OFFSETS_TOPIC));
-    assert_eq!(host.lacks_offsets_topic(&decision), None);
+    assert_eq!(host.state.lacks_offsets_topic(&decision), Some("it exists"));
+    host.state.catalog.apply(&create(1, OFFSETS_TOPIC));
+    assert_eq!(host.state.lacks_offsets_topic(&decision), None);
 }
 
 #[test]
@@ -122,10 +122,10 @@ fn offsets_of_a_topic_that_was_deleted_while_they_were_read_are_not_those_of_the
     let record = offset();
     let mut node = testing::TestNode::new(1, |host| {
         let mut host = begin(host, &record);
-        host.catalog.apply(&create(2, "orders"));
+        host.state.catalog.apply(&create(2, "orders"));
         for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
             host.tell_groups(&change, None);
-            host.catalog.apply(&change);
+            host.state.catalog.apply(&change);
         }
         host
     });
@@ -139,10 +139,10 @@ fn offsets_of_a_topic_that_was_deleted_before_their_coordinator_began_are_not_th
     for (deleted_at, kept) in [(0, 1), (1, 0)] {
         let record = offset();
         let mut node = testing::TestNode::new(1, |mut host| {
-            host.catalog.apply(&create(2, "orders"));
+            host.state.catalog.apply(&create(2, "orders"));
             for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
                 host.tell_groups(&change, None);
-                host.catalog.apply(&change);
+                host.state.catalog.apply(&change);
             }
             // Another node coordinates until now.
             host.pass_on(Now { mono: Mono(1), wall: TimestampMs(deleted_at) });
@@ -160,7 +160,7 @@ fn all_topics_of_a_name_that_were_deleted_are_remembered() {
     for id in 2..4 {
         for change in [create(id, "orders"), Change::DeleteTopic { id: TopicId([id; 16]) }] {
             host.tell_groups(&change, None);
-            host.catalog.apply(&change);
+            host.state.catalog.apply(&change);
         }
     }
     host.pass_on(now);
@@ -172,7 +172,7 @@ fn all_topics_of_a_name_that_were_deleted_are_remembered() {
 fn offsets_are_kept_where_nobody_knows_when_another_topic_of_that_name_was_deleted() {
     let record = offset();
     let mut node = testing::TestNode::new(1, |mut host| {
-        host.catalog.apply(&create(2, "orders"));
+        host.state.catalog.apply(&create(2, "orders"));
         // As where a node joins a cluster whose founder is older than clusters are.
         for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
             host.apply_late(&change, TimestampMs(0), &mut Vec::new());
@@ -193,10 +193,10 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
     for (minutes_ago, begun) in [(0, Some(Offset::ZERO)), (2, None)] {
         let at = TimestampMs(now.wall.get() - minutes_ago * 60_000);
         let mut node = testing::TestNode::new(1, |mut host| {
-            host.catalog.apply(&create(2, "orders"));
+            host.state.catalog.apply(&create(2, "orders"));
             let grown = Change::AddPartitions { id: TopicId([2; 16]), partitions: 2 };
             host.tell_groups(&grown, Some(at));
-            host.catalog.apply(&grown);
+            host.state.catalog.apply(&grown);
             // Another node coordinates until now.
             host.pass_on(now);
             let mut host = begin(host, &group);
@@ -218,7 +218,7 @@ fn offsets_are_not_forgotten_by_a_node_that_hears_nobody_who_knows_their_topic()
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     let mut node = testing::TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        begin(ShardHost { cluster: Some(cluster), ..host }, &offset())
+        begin(host.in_cluster(cluster), &offset())
     });
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
     let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
@@ -234,7 +234,7 @@ fn offsets_are_not_forgotten_by_a_node_that_hears_nobody_who_knows_their_topic()
     node.shard_mut(0).note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
     pass_minutes(&mut node);
     assert_eq!(node.shard(0).groups.count(), 1, "it has yet to learn what that one knows");
-    node.shard_mut(0).note_current();
+    node.shard_mut(0).state.note_current();
     pass_minutes(&mut node);
     assert_eq!(node.shard(0).groups.count(), 0);
 }
@@ -244,7 +244,7 @@ fn a_commit_that_lay_here_while_its_node_stood_still_takes_no_group_back() {
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     let mut node = testing::TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        ShardHost { cluster: Some(cluster), ..host }
+        host.in_cluster(cluster)
     });
     node.apply(&create(1, OFFSETS_TOPIC));
     node.apply(&create(2, "orders"));

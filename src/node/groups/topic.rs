@@ -13,6 +13,7 @@ use ringmain_wire::ids::ShardId;
 
 use super::seat::{Seat, SeatId};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::peers::Asking;
 use crate::host::permissions::Judge;
@@ -47,7 +48,7 @@ impl ShardHost {
         if !core::mem::take(&mut self.groups.has_moved) {
             return;
         }
-        let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else {
+        let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
             // There is none yet, or this node has given up all topics.
             let seats = core::mem::take(&mut self.groups.seats);
             return seats.into_values().for_each(|seat| self.give_up_seat(now, seat));
@@ -56,11 +57,11 @@ impl ShardHost {
             return;
         }
         for id in topic.partition_ids() {
-            if self.owner(id) != self.identity.shard {
+            if self.state.owner(id) != self.state.identity.shard {
                 continue;
             }
             self.adjust_first([id]);
-            let epoch = (self.led_elsewhere(id) == Ok(None)).then(|| self.leader(id).1);
+            let epoch = (self.state.led_elsewhere(id) == Ok(None)).then(|| self.state.leader(id).1);
             let is_outdated = self.groups.outdated.remove(&id.index);
             if self.groups.seats.get(&id.index).map(Seat::epoch) == epoch && !is_outdated {
                 continue;
@@ -93,13 +94,13 @@ impl ShardHost {
         if self.groups.topic_creation.questions.is_empty() && !self.groups.topic_creation.is_wanted {
             return;
         }
-        let is_there = self.catalog.by_name(OFFSETS_TOPIC).is_some();
+        let is_there = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         let topic_creation = &mut self.groups.topic_creation;
         topic_creation.is_wanted &= !is_there;
         if topic_creation.questions.is_empty() && !topic_creation.is_wanted || topic_creation.is_asked {
             return;
         }
-        if self.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request) {
+        if self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request) {
             (self.groups.topic_creation.is_asked, self.groups.topic_creation.is_wanted) = (true, false);
             let number = self.requests.insert(Waiting::OffsetsTopic);
             self.send_command(number, Command::Create(offsets_topic()), effects);
@@ -110,24 +111,18 @@ impl ShardHost {
     pub(crate) fn handle_offsets_topic(&mut self, decision: &Decision) {
         self.groups.topic_creation.is_asked = false;
         self.groups.topic_creation.is_decided = true;
-        if let Some(reason) = self.lacks_offsets_topic(decision) {
+        if let Some(reason) = self.state.lacks_offsets_topic(decision) {
             tracing::warn!(
                 "consumer groups are unavailable, because {OFFSETS_TOPIC} cannot be created: {reason}"
             );
         }
     }
 
-    /// Why there is no topic after that decision. Where another shard or node has asked for it at the same time, there is one.
-    pub(super) fn lacks_offsets_topic<'a>(&self, decision: &'a Decision) -> Option<&'a str> {
-        let refusal = decision.as_ref().err()?;
-        self.catalog.by_name(OFFSETS_TOPIC).is_none().then_some(refusal.message.as_str())
-    }
-
     /// Goes on with what waited for the topic.
     fn end_topic_creation(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.topic_creation.is_decided = false;
         // Another shard may have asked for it at the same time, and been told first.
-        let is_there = self.catalog.by_name(OFFSETS_TOPIC).is_some();
+        let is_there = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         for (number, place, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
             if is_there {
                 self.route_question(now, number, place, request, effects);
@@ -150,5 +145,13 @@ impl ShardHost {
             self.handle_group_answer(number, place, request.refuse(GroupError::Unavailable));
         }
         self.give_up_group_requests(now.mono, effects);
+    }
+}
+
+impl ShardState {
+    /// Why there is no topic after that decision. Where another shard or node has asked for it at the same time, there is one.
+    pub(super) fn lacks_offsets_topic<'a>(&self, decision: &'a Decision) -> Option<&'a str> {
+        let refusal = decision.as_ref().err()?;
+        self.catalog.by_name(OFFSETS_TOPIC).is_none().then_some(refusal.message.as_str())
     }
 }

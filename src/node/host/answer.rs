@@ -7,6 +7,7 @@ use ringmain_wire::ids::ShardId;
 use super::ShardHost;
 use super::connection::AnswerKey;
 use super::stages::ProduceTimes;
+use crate::host::components::Clients;
 
 /// A piece of an answer, and the shard that has lent its memory.
 #[derive(Clone, Debug)]
@@ -59,12 +60,12 @@ impl Answer {
 impl ShardHost {
     /// Answers a request.
     pub(crate) fn answer(&mut self, key: AnswerKey, segments: Vec<Segment>) {
-        match self.connections.get_mut(&key.connection) {
+        match self.clients.connections.get_mut(&key.connection) {
             Some(connection) => {
                 if connection.answer(key, Answer::Gathered(segments)) {
-                    self.turns.postpone(key.connection);
+                    self.clients.turns.postpone(key.connection);
                 }
-                self.touched.push(key.connection);
+                self.clients.touched.push(key.connection);
             }
             None => {
                 let segments = segments.into_iter().map(|segment| (segment.owner, segment.bytes));
@@ -72,7 +73,9 @@ impl ShardHost {
             }
         }
     }
+}
 
+impl Clients {
     /// Answers with bytes of this shard.
     pub(crate) fn answer_own(&mut self, key: AnswerKey, bytes: Bytes) {
         self.answer_timed(key, bytes, None);

@@ -5,25 +5,28 @@ use ringmain_shard::time::{Mono, Now};
 
 use super::ShardHost;
 use super::mail::Mail;
+use crate::host::components::{Clients, ShardState};
 
 impl ShardHost {
     /// All of it that has come up since the turn began. The rest of the turn looks at far more than that, mostly in vain.
     pub(super) fn let_awaited_go(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
-        if !self.look_at_copies(now.mono) {
+        if !self.state.look_at_copies(now.mono) {
             return;
         }
         self.handle_completions(now.mono, effects);
         let before_writes = effects.len();
-        self.store.let_groups_go(now, effects);
+        self.state.store.let_groups_go(now, effects);
         let has_batches = effects.len() > before_writes;
-        self.hurry_copies(now.mono, has_batches, effects);
-        self.send_ahead_of(before_writes, now.mono, effects);
-        self.poll_touched(now.mono, effects);
+        self.state.hurry_copies(now.mono, has_batches, effects);
+        self.state.send_ahead_of(before_writes, now.mono, effects);
+        self.clients.poll_touched(now.mono, effects);
         // What comes next was not there yet when the turn began.
         self.stages.finish_turn();
     }
+}
 
+impl ShardState {
     /// Other nodes have further to go: what they are to have leaves before this one uses its own disk, as it does from effect `start` on.
     pub(super) fn send_ahead_of(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.links {
@@ -32,7 +35,9 @@ impl ShardHost {
             effects[start..].rotate_left(disk);
         }
     }
+}
 
+impl Clients {
     /// Starts what connections have to send and to receive.
     pub(super) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let mut touched = core::mem::take(&mut self.touched);

@@ -58,8 +58,8 @@ impl Demand {
         host: &ShardHost,
         batches: impl Iterator<Item = (PartitionId, &'a [u8])> + Clone,
     ) -> Self {
-        let stored =
-            batches.filter(|&(partition, batch)| !is_too_large(batch) && !host.is_left_to_others(partition));
+        let stored = batches
+            .filter(|&(partition, batch)| !is_too_large(batch) && !host.state.is_left_to_others(partition));
         let priority = host.hot.windows.priority(stored.clone().map(|(partition, _)| partition));
         Self { bytes: stored.map(|(_, batch)| batch.len()).sum(), priority }
     }
@@ -295,18 +295,23 @@ impl ShardHost {
     pub(crate) fn must_wait_for_room(&mut self, now: Mono, connection: ConnectionId, demand: Demand) -> bool {
         if demand.bytes == 0 {
             // Another node may lead its partitions since it began to wait.
-            self.congestion.forget(connection);
+            self.data.congestion.forget(connection);
             return false;
         }
-        self.congestion
-            .must_wait(now, connection, demand, |demand| demand.fits(&mut self.store, &self.hot.windows))
+        self.data.congestion.must_wait(now, connection, demand, |demand| {
+            demand.fits(&mut self.state.store, &self.hot.windows)
+        })
     }
 
     /// Looks again at the requests that there is room for now.
     pub(crate) fn resume_producers(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.hot.windows.handle_progress(now.mono, |id| Some(self.store.partition(id)?.high_watermark()));
-        while let Some(who) =
-            self.congestion.admit(now.mono, |demand| demand.fits(&mut self.store, &self.hot.windows))
+        self.hot
+            .windows
+            .handle_progress(now.mono, |id| Some(self.state.store.partition(id)?.high_watermark()));
+        while let Some(who) = self
+            .data
+            .congestion
+            .admit(now.mono, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
         {
             self.resume_producer(now, who, effects);
         }
@@ -317,7 +322,7 @@ impl ShardHost {
             Who::Connection(id) => {
                 self.resume_connection(now, id, effects);
                 // It may have gone, or have too many answers due to be read.
-                self.congestion.admitted = None;
+                self.data.congestion.admitted = None;
             }
             Who::SentOn(SentOn::Shard { shard, request, acks, batches }) => {
                 self.produce_for(now, shard, request, acks, &batches, effects);
@@ -330,8 +335,8 @@ impl ShardHost {
 
     /// `sent_on` waits until its demand fits.
     fn hold(&mut self, now: Now, sent_on: SentOn, demand: Demand, effects: &mut Effects<Mail>) {
-        self.congestion.hold(now.mono, sent_on, demand);
-        while let Some(who) = self.congestion.take_excess() {
+        self.data.congestion.hold(now.mono, sent_on, demand);
+        while let Some(who) = self.data.congestion.take_excess() {
             self.resume_producer(now, who, effects);
         }
     }
@@ -346,8 +351,11 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let demand = Demand::of(self, batches.iter().map(|sent| (sent.partition, &sent.batch[..])));
-        if self.congestion.must_hold(demand, |demand| demand.fits(&mut self.store, &self.hot.windows))
-            || batches.iter().any(|sent| self.congestion.holds(sent.partition))
+        if self
+            .data
+            .congestion
+            .must_hold(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
+            || batches.iter().any(|sent| self.data.congestion.holds(sent.partition))
         {
             self.hold(now, SentOn::Shard { shard, request, acks, batches }, demand, effects);
         } else {
@@ -366,8 +374,11 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let demand = Demand::of(self, [(partition, batch)].into_iter());
-        if self.congestion.must_hold(demand, |demand| demand.fits(&mut self.store, &self.hot.windows))
-            || self.congestion.holds(partition)
+        if self
+            .data
+            .congestion
+            .must_hold(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
+            || self.data.congestion.holds(partition)
         {
             let batch = Bytes::copy_from_slice(batch);
             self.hold(now, SentOn::Peer { peer, request, partition, acks, batch }, demand, effects);

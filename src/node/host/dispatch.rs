@@ -11,6 +11,8 @@ use super::lifecycle::Life;
 use super::mail::Mail;
 use super::requester::Requester;
 use super::seating::Placed;
+use crate::kafka::take_kafka_frame;
+use crate::native::take_native_frame;
 
 /// Whether the next frame may be looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,15 +36,15 @@ impl ShardHost {
             && let Some(wait) = self.admit_connection(now, &client)
             && let placed @ (Placed::Seated | Placed::Unseated) = self.seat(now, &client, effects)
         {
-            let frame_bytes_max = protocol.frame_bytes_max(self.identity.frame_bytes_max);
-            let is_stranger = self.login_desk.meet(now, &mut client);
+            let frame_bytes_max = protocol.frame_bytes_max(self.state.identity.frame_bytes_max);
+            let is_stranger = self.access.login_desk.meet(now, &mut client);
             let mut connection = Connection::new(client, protocol, frame_bytes_max);
             if is_stranger || placed == Placed::Unseated {
                 connection.demand_login();
             }
-            self.connections.insert(id, connection);
+            self.clients.connections.insert(id, connection);
             self.mute(now, id, wait);
-            self.touched.push(id);
+            self.clients.touched.push(id);
         } else {
             effects.push(Effect::Close { connection: id });
         }
@@ -56,9 +58,9 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let arrived = self.stages.turn_began(now.mono);
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.handle_received(arrived);
-        self.touched.push(id);
+        self.clients.touched.push(id);
         if data.is_empty() {
             self.handle_end(id, effects);
         } else if connection.has_received() {
@@ -66,7 +68,7 @@ impl ShardHost {
             self.process_received(now, id, effects);
         } else {
             let consumed = self.process(now, id, data, effects);
-            if let Some(connection) = self.connections.get_mut(&id) {
+            if let Some(connection) = self.clients.connections.get_mut(&id) {
                 connection.keep(&data[consumed..]);
             }
         }
@@ -80,9 +82,9 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let arrived = self.stages.turn_began(now.mono);
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let before = connection.handle_received(arrived);
-        self.touched.push(id);
+        self.clients.touched.push(id);
         if buffer.len() == before {
             self.handle_end(id, effects);
         } else {
@@ -93,7 +95,7 @@ impl ShardHost {
 
     /// The client sends no more: what it asked is still answered, a fetch without waiting any longer.
     pub(super) fn handle_end(&mut self, id: ConnectionId, effects: &mut Effects<Mail>) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.close();
         if let Some(fetch) = connection.fetch() {
             self.hurry_fetch(fetch, effects);
@@ -102,33 +104,33 @@ impl ShardHost {
 
     /// Looks again at frames that waited.
     pub(crate) fn resume_connections(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        for id in self.turns.take_postponed() {
+        for id in self.clients.turns.take_postponed() {
             self.resume_connection(now, id, effects);
         }
-        let mut resumed = core::mem::take(&mut self.resumed);
+        let mut resumed = core::mem::take(&mut self.clients.resumed);
         for id in resumed.drain(..) {
             self.resume_connection(now, id, effects);
         }
         // Its memory serves the next turn.
-        self.resumed = resumed;
+        self.clients.resumed = resumed;
         while let Some(id) = self.peers.admit() {
             self.resume_connection(now, id, effects);
         }
     }
 
     pub(crate) fn resume_connection(&mut self, now: Now, id: ConnectionId, effects: &mut Effects<Mail>) {
-        if let Some(connection) = self.connections.get_mut(&id) {
+        if let Some(connection) = self.clients.connections.get_mut(&id) {
             connection.set_stalled(false);
-            self.touched.push(id);
+            self.clients.touched.push(id);
             self.process_received(now, id, effects);
         }
     }
 
     fn process_received(&mut self, now: Now, id: ConnectionId, effects: &mut Effects<Mail>) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let received = connection.take_received();
         let consumed = self.process(now, id, &received, effects);
-        if let Some(connection) = self.connections.get_mut(&id) {
+        if let Some(connection) = self.clients.connections.get_mut(&id) {
             connection.put_back(received, consumed);
         }
     }
@@ -139,20 +141,20 @@ impl ShardHost {
         let mut consumed = 0;
         while consumed < bytes.len()
             && let Some(connection) =
-                self.connections.get_mut(&id).filter(|connection| connection.has_credit())
+                self.clients.connections.get_mut(&id).filter(|connection| connection.has_credit())
         {
             // If this frame has waited, it may not have to any more, and nobody resumes its connection then.
             connection.set_stalled(false);
             let (frame_bytes_max, rest) = (connection.frame_bytes_max(), &bytes[consumed..]);
             let from = &connection.client().clone();
             let taken = match connection.protocol() {
-                Protocol::Native => self.take_native_frame(now, from, rest, frame_bytes_max, effects),
-                Protocol::Kafka => self.take_kafka_frame(now, from, rest, frame_bytes_max, effects),
+                Protocol::Native => take_native_frame(self, now, from, rest, frame_bytes_max, effects),
+                Protocol::Kafka => take_kafka_frame(self, now, from, rest, frame_bytes_max, effects),
             };
             match taken {
                 Some((Flow::Next, length)) => consumed += length,
                 Some((Flow::Wait, _)) => {
-                    self.connections.entry(id).and_modify(|connection| connection.set_stalled(true));
+                    self.clients.connections.entry(id).and_modify(|connection| connection.set_stalled(true));
                     break;
                 }
                 None => break,

@@ -136,11 +136,11 @@ impl ShardHost {
     /// Tells shard 0 once that nothing here rests on logs of former starts, and that there is a log of this one: the
     /// checkpoint will say that it has to be there.
     pub(crate) fn poll_former_logs(&mut self, effects: &mut Effects<Mail>) {
-        if self.told_former_logs || self.store.rests_on_former_logs() || !self.store.is_ready() {
+        if self.told_former_logs || self.state.store.rests_on_former_logs() || !self.state.store.is_ready() {
             return;
         }
         self.told_former_logs = true;
-        if self.identity.shard == ShardId(0) {
+        if self.state.identity.shard == ShardId(0) {
             self.handle_shard_settled(effects);
         } else {
             effects.push(Effect::Mail { to: ShardId(0), mail: Mail::FormerLogsSettled });

@@ -54,9 +54,9 @@ impl ShardHost {
             return;
         }
         effects.push(Effect::StopAccepting);
-        match &mut self.cluster {
+        match &mut self.state.cluster {
             Some(cluster) => {
-                cluster.replicas.leave(now, &mut self.store);
+                cluster.replicas.leave(now, &mut self.state.store);
                 self.life = Life::HandingOver(now + LED_ELSEWHERE_WITHIN);
             }
             None => self.drain(now, effects),
@@ -66,7 +66,7 @@ impl ShardHost {
     /// Goes on to stop when other nodes lead what was led here.
     pub(crate) fn poll_handing_over(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Life::HandingOver(until) = self.life else { return };
-        if until <= now || self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.has_left()) {
+        if until <= now || self.state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.has_left()) {
             self.drain(now, effects);
         }
     }
@@ -74,9 +74,9 @@ impl ShardHost {
     /// Takes nothing more from clients.
     fn drain(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.life = Life::Draining(Some(now + DRAIN_AT_MOST));
-        for (&id, connection) in &mut self.connections {
+        for (&id, connection) in &mut self.clients.connections {
             connection.close();
-            self.touched.push(id);
+            self.clients.touched.push(id);
         }
         for request in self.requests.fetches_here() {
             self.call_off_fetch_here(request, effects);
@@ -91,44 +91,46 @@ impl ShardHost {
         if let Life::Draining(cut_off) = self.life {
             if cut_off.is_some_and(|cut_off| cut_off <= now) {
                 self.life = Life::Draining(None);
-                for connection in self.connections.values_mut() {
+                for connection in self.clients.connections.values_mut() {
                     connection.abort(effects);
                 }
-                self.store.abandon();
-                let copies: Vec<_> = self.store.partitions().filter(|copy| copy.is_replicated()).collect();
+                self.state.store.abandon();
+                let copies: Vec<_> =
+                    self.state.store.partitions().filter(|copy| copy.is_replicated()).collect();
                 let copies: Vec<_> = copies.into_iter().map(Partition::id).collect();
-                copies.into_iter().for_each(|id| self.store.step_down(id));
+                copies.into_iter().for_each(|id| self.state.store.step_down(id));
             }
             // What others have lent goes back first.
             self.poll_fetch_post(effects);
             let is_idle = self.peers.is_idle() && self.transactions.is_idle();
-            if self.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
+            if self.clients.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
                 self.life = Life::Drained;
-                for other in
-                    (0..self.identity.shards).map(ShardId).filter(|&shard| shard != self.identity.shard)
+                for other in (0..self.state.identity.shards)
+                    .map(ShardId)
+                    .filter(|&shard| shard != self.state.identity.shard)
                 {
                     effects.push(Effect::Mail { to: other, mail: Mail::Drained });
                 }
             }
         }
         if self.life == Life::Drained
-            && self.peers.are_drained(self.identity.shard)
+            && self.peers.are_drained(self.state.identity.shard)
             && self.requests.are_for_other_nodes()
         {
-            assert!(self.lending.is_settled(), "with every client gone, all that was lent is back");
+            assert!(self.data.lending.is_settled(), "with every client gone, all that was lent is back");
             self.life = Life::Closing;
-            self.store.close();
+            self.state.store.close();
         }
         if self.life == Life::Closing {
-            self.store.abandon_leftovers();
+            self.state.store.abandon_leftovers();
         }
         let is_tidying = self.former_logs.as_ref().is_some_and(|logs| logs.is_under_way());
-        if self.life == Life::Closing && self.store.is_drained() && !is_tidying {
+        if self.life == Life::Closing && self.state.store.is_drained() && !is_tidying {
             self.life = Life::Stopped;
-            if self.store.leaves_log_unfinished() {
-                faults::tell_of_unfinished_log(self.identity.shard);
+            if self.state.store.leaves_log_unfinished() {
+                faults::tell_of_unfinished_log(self.state.identity.shard);
             }
-            if let Some(links) = &mut self.links {
+            if let Some(links) = &mut self.state.links {
                 links.close(effects);
             }
             effects.push(Effect::Stop { reason: StopReason::Shutdown });

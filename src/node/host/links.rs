@@ -14,44 +14,45 @@ impl ShardHost {
     /// The same shard as one of a node that has peers.
     #[must_use]
     pub fn linked(self, mut links: Links) -> Self {
-        links.set_instance(self.identity.seed);
+        links.set_instance(self.state.identity.seed);
         let peers = links.status().map(|status| status.node);
-        let cluster = Cluster::new(links.introduction(), peers, self.identity.seed);
+        let cluster = Cluster::new(links.introduction(), peers, self.state.identity.seed);
         let port = links.introduction().ports.first().copied().unwrap_or(0);
-        let mut host = Self { cluster: Some(cluster), links: Some(links), ..self };
-        host.growth.site.port = port;
+        let mut host = self;
+        (host.state.cluster, host.state.links) = (Some(cluster), Some(links));
+        host.state.growth.site.port = port;
         // There is no connection yet that would have to end.
-        host.follow_members(&mut Vec::new());
+        host.state.follow_members(&mut Vec::new());
         host
     }
 
     /// The same; other nodes find it at `host` if that is known, and it is in that rack.
     #[must_use]
     pub fn with_site(mut self, host: Option<String>, rack: Option<String>) -> Self {
-        (self.growth.site.host, self.growth.site.rack) = (host.unwrap_or_default(), rack);
-        self.links.iter_mut().for_each(|links| links.set_host(&self.growth.site.host));
+        (self.state.growth.site.host, self.state.growth.site.rack) = (host.unwrap_or_default(), rack);
+        self.state.links.iter_mut().for_each(|links| links.set_host(&self.state.growth.site.host));
         self
     }
 
     /// The same as a node that is alone until another one asks to join it. To be called behind all that is said of other nodes.
     #[must_use]
     pub fn alone_for_now(mut self) -> Self {
-        self.cluster.iter_mut().for_each(|cluster| cluster.lease.starts_valid = true);
-        self.growth.dormant = self.cluster.take().map(Box::new);
+        self.state.cluster.iter_mut().for_each(|cluster| cluster.lease.starts_valid = true);
+        self.state.growth.dormant = self.state.cluster.take().map(Box::new);
         self
     }
 
     /// Sets whether the data directory is still unused, so that a cluster which claims this node stops it.
     #[must_use]
     pub fn with_new_directory(mut self, is_new: bool) -> Self {
-        self.growth.is_directory_new = is_new;
+        self.state.growth.is_directory_new = is_new;
         self
     }
 
     /// The same, reading old records for copies on other nodes at so many bytes a second.
     #[must_use]
     pub fn with_catch_up_rate(mut self, bytes_per_second: u64) -> Self {
-        if let Some(cluster) = &mut self.cluster {
+        if let Some(cluster) = &mut self.state.cluster {
             cluster.replicas.set_catch_up_rate(bytes_per_second);
         }
         self
@@ -60,7 +61,7 @@ impl ShardHost {
     /// The same; native clients of other nodes are told to look for this one at `host`, instead of where those find it.
     #[must_use]
     pub fn with_native_host(mut self, host: String) -> Self {
-        if let Some(cluster) = &mut self.cluster {
+        if let Some(cluster) = &mut self.state.cluster {
             cluster.set_native_host(host);
         }
         self
@@ -69,7 +70,7 @@ impl ShardHost {
     /// The same; where most disks are lost for good, it goes on with what it has.
     #[must_use]
     pub fn with_loss_accepted(mut self, is_accepted: bool) -> Self {
-        if let Some(cluster) = &mut self.cluster {
+        if let Some(cluster) = &mut self.state.cluster {
             cluster.accepts_loss = is_accepted.then_some(Acceptance::Flag);
         }
         self
@@ -78,7 +79,7 @@ impl ShardHost {
     /// Sets the earlier starts on this data directory, which are compared with what other nodes remember of it.
     #[must_use]
     pub fn with_former_ends(mut self, history: impl Into<StartHistory>) -> Self {
-        if let Some(cluster) = &mut self.cluster {
+        if let Some(cluster) = &mut self.state.cluster {
             cluster.past.history = history.into();
         }
         self
@@ -86,7 +87,7 @@ impl ShardHost {
 
     /// Its connections with other nodes; none where it has no peers.
     pub fn links(&self) -> Option<&Links> {
-        self.links.as_ref()
+        self.state.links.as_ref()
     }
 
     /// Deals with an event of a connection with another node; gives any other back.
@@ -96,7 +97,7 @@ impl ShardHost {
         event: Event<'a, Mail>,
         effects: &mut Effects<Mail>,
     ) -> Option<Event<'a, Mail>> {
-        let Some(links) = &mut self.links else { return Some(event) };
+        let Some(links) = &mut self.state.links else { return Some(event) };
         let Now { mono, .. } = now;
         match event {
             Event::Accepted { connection, listener: Listener::Peer, encryption, ends } => {
@@ -112,7 +113,7 @@ impl ShardHost {
                     while let Some(frame) = arrived.next_frame() {
                         self.handle_peer_frame(now, &frame, effects);
                     }
-                    if let Some(links) = &mut self.links {
+                    if let Some(links) = &mut self.state.links {
                         links.give_back(mono, arrived, effects);
                     }
                 }
@@ -130,18 +131,18 @@ impl ShardHost {
 
     /// Dials and sends what is due.
     pub(super) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if let Some(links) = &mut self.links {
+        if let Some(links) = &mut self.state.links {
             links.poll(now, effects);
         }
         self.handle_link_events(now, effects);
     }
 
     fn handle_link_events(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        while let Some(event) = self.links.as_mut().and_then(Links::poll_event) {
+        while let Some(event) = self.state.links.as_mut().and_then(Links::poll_event) {
             self.handle_link_event(now, event, effects);
         }
-        while let Some(peer) = self.links.as_mut().and_then(Links::poll_hung_up) {
-            self.congestion.forget_peer(peer);
+        while let Some(peer) = self.state.links.as_mut().and_then(Links::poll_hung_up) {
+            self.data.congestion.forget_peer(peer);
         }
     }
 }
@@ -160,6 +161,6 @@ mod tests {
         let address = PeerAddress { node: NodeId(2), host: "broker".to_owned(), port: 1 };
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), vec![address]));
         connect_with_other(&mut host);
-        assert!(host.cluster.as_ref().unwrap().replicas.is_heard(NodeId(2)));
+        assert!(host.state.cluster.as_ref().unwrap().replicas.is_heard(NodeId(2)));
     }
 }

@@ -21,6 +21,9 @@ use super::mail::Mail;
 use super::reply::{Form, Reply};
 use super::requester::Requester;
 use super::seating::Seating;
+use crate::host::components::{AccessControl, Clients};
+use crate::kafka::sasl::answer_kafka_login;
+use crate::native::vouching::login_stamp;
 
 /// Whoever has to log in is to have done so within this time.
 const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
@@ -177,56 +180,51 @@ impl ShardHost {
     /// The same shard, whose clients log in like that.
     #[must_use]
     pub fn with_logins(mut self, logins: Logins) -> Self {
-        self.login_desk.logins = logins;
+        self.access.login_desk.logins = logins;
         self.begin_auth();
         self
     }
 
     /// Clients that have yet to log in, and how many there may be. Only where clients can do that.
     pub(crate) fn login_counters(&self) -> impl Iterator<Item = Counter> {
-        let has_logins = self.login_desk.logins.demand != Demand::Off;
+        let has_logins = self.access.login_desk.logins.demand != Demand::Off;
         let is_stranger = |connection: &&Connection| connection.phase() == Phase::LoggingIn;
-        let strangers = self.connections.values().filter(is_stranger).count() as u64;
+        let strangers = self.clients.connections.values().filter(is_stranger).count() as u64;
         let counters =
             [("connections_logging_in", strangers), ("connections_logging_in_max", STRANGERS_MAX as u64)];
         let counters = counters.into_iter().filter(move |_| has_logins);
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
-    /// Whether a client is served nothing before it has logged in.
-    pub(crate) fn is_stranger(&self, from: &Requester) -> bool {
-        self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
-    }
-
     /// A client is not let in, and has been answered so. Its connection ends a moment later: some clients drop what arrives together with
     /// the end, and would try again for ever.
     pub(crate) fn dismiss(&mut self, now: Mono, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let leaves_at = now + HEARD_WITHIN;
         connection.close();
         connection.admission.leaves_at = Some(leaves_at);
-        self.login_desk.dismissed.push_back((leaves_at, id));
+        self.access.login_desk.dismissed.push_back((leaves_at, id));
     }
 
     /// Connections end whose clients have to log in and do not, or could not.
     pub(crate) fn cut_off_strangers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.cut_off_unseated(now, effects);
-        self.login_desk.log_repeats(now);
+        self.access.login_desk.log_repeats(now);
         // A node that stops does not wait for delays.
-        while let Some(delayed) = self.login_desk.delayed.first_entry()
+        while let Some(delayed) = self.access.login_desk.delayed.first_entry()
             && (delayed.key().0 <= now || !self.life.is_serving())
         {
             let gate = delayed.remove();
             self.answer(gate, Vec::new());
             self.dismiss(now, gate.connection);
         }
-        while let Some((_, id)) = self.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
-            self.touched.push(id);
+        while let Some((_, id)) = self.access.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
+            self.clients.touched.push(id);
         }
         let is_due = |desk: &LoginDesk| desk.expected.front().is_some_and(|(due, _)| *due <= now);
-        while is_due(&self.login_desk) || self.login_desk.expected.len() > STRANGERS_MAX {
-            let Some((_, id)) = self.login_desk.expected.pop_front() else { return };
-            if let Some(connection) = self.connections.get_mut(&id)
+        while is_due(&self.access.login_desk) || self.access.login_desk.expected.len() > STRANGERS_MAX {
+            let Some((_, id)) = self.access.login_desk.expected.pop_front() else { return };
+            if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
             {
                 tracing::debug!(?id, "cut off: its client has not logged in");
@@ -237,9 +235,9 @@ impl ShardHost {
 
     /// Ends the connection with a seat that has had most time to log in, and frees that seat at once. Whether there is one.
     pub(super) fn unseat_oldest_stranger(&mut self, effects: &mut Effects<Mail>) -> bool {
-        let LoginDesk { expected, seating, .. } = &mut self.login_desk;
+        let LoginDesk { expected, seating, .. } = &mut self.access.login_desk;
         for (place, &(_, id)) in expected.iter().enumerate() {
-            if let Some(connection) = self.connections.get_mut(&id)
+            if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
                 && seating.vacate(id)
             {
@@ -252,37 +250,21 @@ impl ShardHost {
         false
     }
 
-    /// A client is refused because it has not logged in: many only tell their people that time is over.
-    pub(crate) fn tell_nameless(&mut self, now: Mono, from: &Requester) {
-        // One with a certificate may wonder why.
-        let has_certificate = from.certificate().is_some();
-        let refusal = if has_certificate { Refusal::Nameless } else { Refusal::NotTried };
-        self.login_desk.log_refusal(now, from, (None, None), refusal);
-    }
-
     /// A user's password was changed or removed: the connections that have logged in with a password end.
     pub(crate) fn cut_off_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
-        if let Some(voucher) = &self.login_desk.logins.voucher {
+        if let Some(voucher) = &self.access.login_desk.logins.voucher {
             voucher.note_password_change();
         }
         // A certificate needs no record here to say who its holder is.
         let is_its = |connection: &Connection| {
             connection.admission.session.is_some() && connection.client().user.as_deref() == Some(name)
         };
-        let connections = self.connections.iter().filter(|(_, connection)| is_its(connection));
+        let connections = self.clients.connections.iter().filter(|(_, connection)| is_its(connection));
         for id in connections.map(|(&id, _)| id).collect::<Vec<_>>() {
             // What it has asked before is still answered: it may be this very change.
             self.handle_end(id, effects);
-            self.touched.push(id);
+            self.clients.touched.push(id);
         }
-    }
-
-    /// A client says how it wants to log in. Whether it may: not while it is at it, and again only where it has to.
-    pub(crate) fn begin_login(&mut self, now: Mono, from: &Requester, way: Way) -> bool {
-        let connection = self.connections.get_mut(&from.connection);
-        let admission = connection.map(|connection| &mut connection.admission);
-        let beginning = admission.filter(|admission| admission.may_begin(now, way));
-        beginning.map(|admission| admission.login = Login::Begun(way)).is_some()
     }
 
     /// The next message of a login.
@@ -292,12 +274,12 @@ impl ShardHost {
         from: &Requester,
         message: &[u8],
     ) -> Result<Step, Refusal> {
-        let Some(connection) = self.connections.get_mut(&from.connection) else {
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else {
             return Err(Refusal::Malformed);
         };
         let login = &mut connection.admission.login;
         let (way, named_before) = (login.way(), login.user());
-        let mut step = login.handle(message, self.catalog.users(), &mut self.login_desk.logins);
+        let mut step = login.handle(message, self.state.catalog.users(), &mut self.access.login_desk.logins);
         let claimed = named_before.or_else(|| login.user());
         if let (Some(way), Some(user)) = (way, &claimed) {
             let delay;
@@ -305,18 +287,21 @@ impl ShardHost {
                 Ok(Step::Challenge(_)) => (step, Duration::ZERO),
                 // The result is throttled when it is known. This saves computing one that would be rejected.
                 Ok(Step::Check(_))
-                    if self.login_desk.logins.throttle.would_admit(now, user, from.address()) =>
+                    if self.access.login_desk.logins.throttle.would_admit(now, user, from.address()) =>
                 {
                     (step, Duration::ZERO)
                 }
-                Ok(Step::Check(_)) => self.login_desk.reject(now, from, (way, user)),
-                Ok(Step::Known(..)) | Err(_) => self.login_desk.throttle(now, from, (way, user), step),
+                Ok(Step::Check(_)) => self.access.login_desk.reject(now, from, (way, user)),
+                Ok(Step::Known(..)) | Err(_) => self.access.login_desk.throttle(now, from, (way, user), step),
             };
             if !delay.is_zero() {
-                self.login_desk.delayed.insert((now + delay, from.connection), connection.reserve_answer());
+                self.access
+                    .login_desk
+                    .delayed
+                    .insert((now + delay, from.connection), connection.reserve_answer());
             }
         }
-        if matches!(step, Err(Refusal::WrongProof)) && self.may_lack_topics() {
+        if matches!(step, Err(Refusal::WrongProof)) && self.state.may_lack_topics() {
             // Nor may it know of a user, and clients never come back whose password is wrong.
             step = Err(Refusal::NotNow);
         }
@@ -324,16 +309,17 @@ impl ShardHost {
             step = self.admit(now, from, Arc::clone(user), way).and(step);
         }
         if let Err(refusal) = step {
-            self.login_desk.log_refusal(now, from, (way, claimed.as_deref()), refusal);
+            self.access.login_desk.log_refusal(now, from, (way, claimed.as_deref()), refusal);
         }
         step
     }
 
     /// A client has proved that it is this user.
     fn admit(&mut self, now: Mono, from: &Requester, user: Arc<str>, way: Way) -> Result<(), Refusal> {
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Ok(()) };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Ok(()) };
         // Native clients are never told to log in again.
-        let lifetime = self.login_desk.logins.lifetime.filter(|_| connection.protocol() == Protocol::Kafka);
+        let lifetime =
+            self.access.login_desk.logins.lifetime.filter(|_| connection.protocol() == Protocol::Kafka);
         connection.begin_session(Session::new(user, way, now, lifetime))
     }
 
@@ -345,11 +331,11 @@ impl ShardHost {
         check: PasswordCheck,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
         let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
         connection.wait_for(key);
         let pending = Check { from: from.clone(), reply: Reply { key, form }, origin: Origin::Client(gate) };
-        self.login_desk.begin_check(pending, check, effects);
+        self.access.login_desk.begin_check(pending, check, effects);
     }
 
     /// The gateway asks whether somebody knows a user's password: `caller` says who and where. What it asks next is not held up.
@@ -366,18 +352,21 @@ impl ShardHost {
     ) -> Result<(), Refusal> {
         let mut login = Login::Begun(Way::Plain);
         let message = format!("\0{user}\0{password}");
-        let step = login.handle(message.as_bytes(), self.catalog.users(), &mut self.login_desk.logins);
+        let step =
+            login.handle(message.as_bytes(), self.state.catalog.users(), &mut self.access.login_desk.logins);
         match step {
             Ok(Step::Check(check)) => {
-                let Some(connection) = self.connections.get_mut(&caller.connection) else { return Ok(()) };
+                let Some(connection) = self.clients.connections.get_mut(&caller.connection) else {
+                    return Ok(());
+                };
                 let reply = Reply { key: connection.reserve_answer(), form };
                 let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
-                self.login_desk.begin_check(pending, check, effects);
+                self.access.login_desk.begin_check(pending, check, effects);
                 Ok(())
             }
             Ok(_) => unreachable!("a password that is shown has to be checked"),
             Err(refusal) => {
-                self.login_desk.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
+                self.access.login_desk.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
                 Err(refusal)
             }
         }
@@ -391,41 +380,71 @@ impl ShardHost {
         result: Result<Outcome, Uncomputed>,
     ) {
         let ComputationToken::Other(number) = token else { unreachable!("handshakes end before") };
-        let Some(Check { from, reply, mut origin }) = self.login_desk.checks.remove(&number) else { return };
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return };
+        let Some(Check { from, reply, mut origin }) = self.access.login_desk.checks.remove(&number) else {
+            return;
+        };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
         let login = match &mut origin {
             Origin::Client(_) => &mut connection.admission.login,
             Origin::Gateway(login) => login,
         };
         let claimed = login.user().unwrap_or_default();
         let mut known = match result {
-            Ok(outcome) => {
-                login.handle_checked(outcome.downcast().is_ok_and(|is_right| *is_right), self.catalog.users())
-            }
+            Ok(outcome) => login.handle_checked(
+                outcome.downcast().is_ok_and(|is_right| *is_right),
+                self.state.catalog.users(),
+            ),
             // Too many are checked at a time.
             Err(_) => Err(Refusal::NotNow),
         };
         if let Origin::Client(gate) = origin {
-            let (throttled, delay) = self.login_desk.throttle(now, &from, (Way::Plain, &claimed), known);
+            let (throttled, delay) =
+                self.access.login_desk.throttle(now, &from, (Way::Plain, &claimed), known);
             known = throttled
                 .and_then(|user| self.admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user));
             if delay.is_zero() {
                 self.answer(gate, Vec::new());
             } else {
-                self.login_desk.delayed.insert((now + delay, from.connection), gate);
+                self.access.login_desk.delayed.insert((now + delay, from.connection), gate);
             }
         }
-        let known = known.map_err(|refusal| if self.may_lack_topics() { Refusal::NotNow } else { refusal });
+        let known =
+            known.map_err(|refusal| if self.state.may_lack_topics() { Refusal::NotNow } else { refusal });
         if let &Err(refusal) = &known {
-            self.login_desk.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
+            self.access.login_desk.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
         }
         match reply.form {
             Form::Native(form) => {
-                let stamp = known.map(|user| self.login_stamp(&user).unwrap_or_default());
-                self.answer_own(reply.key, form.password_checked(stamp));
+                let stamp = known.map(|user| login_stamp(self, &user).unwrap_or_default());
+                self.clients.answer_own(reply.key, form.password_checked(stamp));
             }
-            Form::Kafka(form) => self.answer_kafka_login(now, reply.key, form, known.map(drop)),
+            Form::Kafka(form) => answer_kafka_login(self, now, reply.key, form, known.map(drop)),
         }
+    }
+}
+
+impl Clients {
+    /// Whether a client is served nothing before it has logged in.
+    pub(crate) fn is_stranger(&self, from: &Requester) -> bool {
+        self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
+    }
+
+    /// A client says how it wants to log in. Whether it may: not while it is at it, and again only where it has to.
+    pub(crate) fn begin_login(&mut self, now: Mono, from: &Requester, way: Way) -> bool {
+        let connection = self.connections.get_mut(&from.connection);
+        let admission = connection.map(|connection| &mut connection.admission);
+        let beginning = admission.filter(|admission| admission.may_begin(now, way));
+        beginning.map(|admission| admission.login = Login::Begun(way)).is_some()
+    }
+}
+
+impl AccessControl {
+    /// A client is refused because it has not logged in: many only tell their people that time is over.
+    pub(crate) fn tell_nameless(&mut self, now: Mono, from: &Requester) {
+        // One with a certificate may wonder why.
+        let has_certificate = from.certificate().is_some();
+        let refusal = if has_certificate { Refusal::Nameless } else { Refusal::NotTried };
+        self.login_desk.log_refusal(now, from, (None, None), refusal);
     }
 }
 

@@ -47,7 +47,7 @@ impl LongAnswers {
 impl ShardHost {
     /// Answers the request that is being looked at.
     pub(crate) fn answer_in_pieces(&mut self, from: &Requester, answer: impl LongAnswer + 'static) -> Flow {
-        if let Some(connection) = self.connections.get_mut(&from.connection) {
+        if let Some(connection) = self.clients.connections.get_mut(&from.connection) {
             let key = connection.reserve_answer();
             self.make_answer(key, answer);
         }
@@ -56,14 +56,17 @@ impl ShardHost {
 
     /// Makes an answer: at once if this turn has time for all of it, otherwise that goes on in the next ones.
     pub(crate) fn make_answer(&mut self, key: AnswerKey, mut answer: impl LongAnswer + 'static) {
-        let mut left = self.turns.left();
+        let mut left = self.clients.turns.left();
         let made = self.go_on_with(&mut answer, &mut left);
-        self.turns.set_left(left);
+        self.clients.turns.set_left(left);
         match made {
             Some(segments) => self.answer(key, segments),
             None => {
-                self.connections.entry(key.connection).and_modify(|connection| connection.wait_for(key));
-                self.long_answers.begun.push_back((key, Box::new(answer)));
+                self.clients
+                    .connections
+                    .entry(key.connection)
+                    .and_modify(|connection| connection.wait_for(key));
+                self.clients.long_answers.begun.push_back((key, Box::new(answer)));
             }
         }
     }
@@ -77,17 +80,17 @@ impl ShardHost {
 
     /// Goes on with answers that are not whole, as far as one turn has time for that.
     pub(crate) fn poll_long_answers(&mut self) {
-        let mut left = Allowance::new(self.turns.steps());
+        let mut left = Allowance::new(self.clients.turns.steps());
         while left.is_left()
-            && let Some((key, mut answer)) = self.long_answers.begun.pop_front()
+            && let Some((key, mut answer)) = self.clients.long_answers.begun.pop_front()
         {
             // Nobody is left whom it could be given.
-            if !self.connections.contains_key(&key.connection) {
+            if !self.clients.connections.contains_key(&key.connection) {
                 continue;
             }
             match self.go_on_with(&mut *answer, &mut left) {
                 Some(segments) => self.answer(key, segments),
-                None => self.long_answers.begun.push_back((key, answer)),
+                None => self.clients.long_answers.begun.push_back((key, answer)),
             }
         }
     }

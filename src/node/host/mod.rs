@@ -12,6 +12,7 @@ pub mod mail;
 pub(crate) mod answer;
 pub(crate) mod audit;
 pub(crate) mod awaited;
+pub(crate) mod components;
 pub(crate) mod congestion;
 pub(crate) mod dispatch;
 pub(crate) mod faults;
@@ -53,13 +54,13 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::{self, Controller};
 use ringmain_metadata::health::full_disk_words;
 use ringmain_shard::effect::{Effect, Effects};
-use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
+use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::Host;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, Completion, Store, StoreConfig, Ticket};
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ShardEndpoint;
 
 use crate::cluster::Cluster;
@@ -73,6 +74,8 @@ use crate::data::order::Refusals;
 use crate::data::records::RecordJudge;
 use crate::groups::Groups;
 use crate::hot::Hot;
+use crate::hot::host::poll_heat;
+use crate::kafka::portions::resume_portions;
 use crate::kafka::{KafkaSettings, Portions, Seeking};
 use crate::metadata::adjusting::Adjusting;
 use crate::metadata::leaving::Leaving;
@@ -80,8 +83,9 @@ use crate::metadata::producer_ids::ProducerIds;
 use crate::peer::Links;
 use crate::transactions::Transactions;
 use audit::Audit;
+use components::{AccessControl, Clients, DataPath, KafkaWork, MetadataWork, ShardState};
 use congestion::Congestion;
-use connection::{Connection, Protocol};
+use connection::Protocol;
 use faults::Faults;
 use former_logs::FormerLogRemoval;
 pub use former_logs::FormerLogs;
@@ -97,7 +101,6 @@ use requester::Requester;
 use requests::{Asker, Requests, Waiting};
 use slow_clients::SlowClients;
 use stages::Stages;
-use surroundings::EncryptionTold;
 use throttling::Throttling;
 pub use truncation::Truncated;
 use turns::Turns;
@@ -143,58 +146,27 @@ pub struct HostConfig {
 /// One shard of a broker.
 #[derive(Debug)]
 pub struct ShardHost {
-    pub(crate) identity: Identity,
-    pub(crate) store: Store,
-    pub(crate) catalog: Catalog,
-    pub(crate) damaged: BTreeSet<PartitionId>,
-    pub(crate) leader_epoch: LeaderEpoch,
-    /// On shard 0.
-    pub(crate) controller: Option<Controller>,
-    pub(crate) connections: BTreeMap<ConnectionId, Connection>,
+    pub(crate) state: ShardState,
+    pub(crate) clients: Clients,
+    pub(crate) access: AccessControl,
+    pub(crate) data: DataPath,
+    pub(crate) kafka_work: KafkaWork,
+    pub(crate) metadata_work: MetadataWork,
     pub(crate) requests: Requests,
     pub(crate) peers: Peers,
-    /// With other nodes.
-    pub(crate) links: Option<Links>,
-    /// On a node that has peers.
-    pub(crate) cluster: Option<Cluster>,
-    pub(crate) growth: Growth,
-    pub(crate) drivers: Drivers,
-    pub(crate) producer_ids: ProducerIds,
     pub(crate) groups: Groups,
-    pub(crate) frame_room: FrameRoom,
-    pub(crate) congestion: Congestion,
-    pub(crate) portions: Portions,
-    pub(crate) seeking: Seeking,
-    pub(crate) record_judge: RecordJudge,
-    pub(crate) refusals: Refusals,
-    pub(crate) lending: Lending,
-    pub(crate) slow_clients: SlowClients,
-    pub(crate) wrong_ports: WrongPorts,
-    pub(crate) encryption: Option<EncryptionTold>,
     pub(crate) faults: Faults,
     pub(crate) stages: Stages,
-    pub(crate) turns: Turns,
-    pub(crate) long_answers: LongAnswers,
-    pub(crate) adjusting: Adjusting,
-    pub(crate) leaving: Leaving,
-    pub(crate) lookings: Lookings,
-    pub(crate) login_desk: LoginDesk,
-    pub(crate) audit: Audit,
     pub(crate) throttling: Throttling,
     pub(crate) hot: Hot,
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
-    pub transactions: Transactions,
+    pub(crate) transactions: Transactions,
     pub(crate) traces: Option<Box<crate::traces::Traces>>,
     /// On shard 0.
     pub(crate) former_logs: Option<FormerLogRemoval>,
     /// Shard 0 knows that nothing here rests on logs of former starts.
     pub(crate) told_former_logs: bool,
-    pub(crate) truncated: VecDeque<Truncated>,
-    /// Connections that may have something to start.
-    pub(crate) touched: Vec<ConnectionId>,
-    /// Connections whose next frame no longer waits.
-    pub(crate) resumed: Vec<ConnectionId>,
 }
 
 impl ShardHost {
@@ -202,7 +174,7 @@ impl ShardHost {
     pub fn new(config: HostConfig) -> Self {
         let topics: Vec<TopicId> = config.catalog.topics().map(|topic| topic.id).collect();
         let mut host = Self::of(config);
-        topics.into_iter().for_each(|topic| host.set_limits(topic));
+        topics.into_iter().for_each(|topic| host.state.set_limits(topic));
         host
     }
 
@@ -211,39 +183,11 @@ impl ShardHost {
             config;
         let is_first = identity.shard == ShardId(0);
         Self {
-            leader_epoch: store.leader_epoch,
-            store: Store::new(store, partitions),
-            growth: Growth::new(&catalog),
-            catalog,
-            damaged,
-            controller: is_first.then(|| Controller::new(identity.seed)),
-            connections: BTreeMap::new(),
             requests: Requests::default(),
             peers: Peers::new(identity.shards),
-            links: None,
-            cluster: None,
-            drivers: Drivers::default(),
-            producer_ids: ProducerIds::default(),
             groups: Groups::new(identity.shards, identity.shard, identity.seed),
-            frame_room: FrameRoom::new(Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max)),
-            congestion: Congestion::default(),
-            portions: Portions::default(),
-            seeking: Seeking::default(),
-            record_judge: RecordJudge::default(),
-            refusals: Refusals::default(),
-            lending: Lending::within(lent_bytes_max),
-            slow_clients: SlowClients::default(),
-            wrong_ports: WrongPorts::default(),
-            encryption: None,
             faults: Faults::default(),
             stages: Stages::default(),
-            turns: Turns::default(),
-            long_answers: LongAnswers::default(),
-            adjusting: Adjusting::default(),
-            leaving: Leaving::default(),
-            lookings: Lookings::default(),
-            login_desk: LoginDesk::default(),
-            audit: Audit::default(),
             throttling: Throttling::new(identity.shards),
             hot: Hot::new(identity.shards),
             life: Life::Serving,
@@ -252,21 +196,58 @@ impl ShardHost {
             traces: None,
             former_logs: former_logs.map(|logs| FormerLogRemoval::new(logs, identity.shards)),
             told_former_logs: false,
-            truncated: VecDeque::new(),
-            touched: Vec::new(),
-            resumed: Vec::new(),
-            identity,
+            metadata_work: MetadataWork {
+                producer_ids: ProducerIds::default(),
+                adjusting: Adjusting::default(),
+                leaving: Leaving::default(),
+            },
+            kafka_work: KafkaWork { portions: Portions::default(), seeking: Seeking::default() },
+            data: DataPath {
+                congestion: Congestion::default(),
+                record_judge: RecordJudge::default(),
+                refusals: Refusals::default(),
+                lending: Lending::within(lent_bytes_max),
+                lookings: Lookings::default(),
+            },
+            access: AccessControl {
+                encryption: None,
+                login_desk: LoginDesk::default(),
+                audit: Audit::default(),
+            },
+            clients: Clients {
+                connections: BTreeMap::new(),
+                frame_room: FrameRoom::new(Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max)),
+                slow_clients: SlowClients::default(),
+                wrong_ports: WrongPorts::default(),
+                turns: Turns::default(),
+                long_answers: LongAnswers::default(),
+                touched: Vec::new(),
+                resumed: Vec::new(),
+            },
+            state: ShardState {
+                leader_epoch: store.leader_epoch,
+                store: Store::new(store, partitions),
+                growth: Growth::new(&catalog),
+                catalog,
+                damaged,
+                controller: is_first.then(|| Controller::new(identity.seed)),
+                links: None,
+                cluster: None,
+                drivers: Drivers::default(),
+                truncated: VecDeque::new(),
+                identity,
+            },
         }
     }
 
     /// Whether records can be appended: the first log file is there.
     pub fn is_ready(&self) -> bool {
-        self.store.is_ready()
+        self.state.store.is_ready()
     }
 
     /// Its partitions and log, for tests and figures.
     pub fn store(&self) -> &Store {
-        &self.store
+        &self.state.store
     }
 
     /// Faults of the disk met since the start: damage found, reads that failed.
@@ -276,22 +257,27 @@ impl ShardHost {
 
     /// Keeps no more than so many segment files open for reading.
     pub fn set_segment_files_max(&mut self, files_max: usize) {
-        self.store.set_segment_files_max(files_max);
+        self.state.store.set_segment_files_max(files_max);
+    }
+
+    /// Sets the longest transaction timeout that a producer may request.
+    pub fn set_transaction_timeout_max(&mut self, timeout: Duration) {
+        self.transactions.timeout_max = timeout;
     }
 
     /// Room is kept in the data directory from now on.
     pub fn set_room_kept(&mut self) {
-        self.store.set_room_kept();
+        self.state.store.set_room_kept();
     }
 
     /// The broker wrote last at `time`.
     pub fn set_last_seen(&mut self, time: TimestampMs) {
-        self.store.set_last_seen(time);
+        self.state.store.set_last_seen(time);
     }
 
     /// Its topics.
     pub fn catalog(&self) -> &Catalog {
-        &self.catalog
+        &self.state.catalog
     }
 
     /// Lets the records of a partition of this shard below `offset` go.
@@ -299,7 +285,7 @@ impl ShardHost {
     /// # Errors
     /// See [`Store::move_log_start`].
     pub fn move_log_start(&mut self, partition: PartitionId, offset: Offset) -> Result<(), Reason> {
-        self.store.move_log_start(partition, offset, None)
+        self.state.store.move_log_start(partition, offset, None)
     }
 
     fn handle_mail(&mut self, now: Now, from: ShardId, mail: Mail, effects: &mut Effects<Mail>) {
@@ -336,7 +322,7 @@ impl ShardHost {
                 self.handle_report(request, report);
             }
             Mail::Command { request, command } => {
-                self.handle_command(controller::Origin { shard: from, request }, command);
+                self.state.handle_command(controller::Origin { shard: from, request }, command);
             }
             Mail::Metadata { letter } => self.handle_metadata_post(now.mono, from, letter, effects),
             Mail::Applied => self.handle_applied(effects),
@@ -365,7 +351,7 @@ impl ShardHost {
             }
             Some(&mut Waiting::PeerProduce { peer, request: theirs, append_time }) => {
                 self.requests.remove(request);
-                self.answer_peer(peer, theirs, append_time, result);
+                self.state.answer_peer(peer, theirs, append_time, result);
             }
             Some(Waiting::LocalTasks(_)) => self.handle_records_deleted(request, part, result, effects),
             Some(Waiting::Change) => {
@@ -384,9 +370,9 @@ impl ShardHost {
     /// Tells who waited for batches what became of them.
     fn handle_completions(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.trace_progress(now);
-        while let Some(Completion { ticket, result }) = self.store.poll_completion() {
+        while let Some(Completion { ticket, result }) = self.state.store.poll_completion() {
             let result = result.map_err(|code| match code {
-                Reason::TimedOut => self.why_timed_out(),
+                Reason::TimedOut => self.state.why_timed_out(),
                 code => code.into(),
             });
             self.complete(now, ticket, result, effects);
@@ -396,24 +382,24 @@ impl ShardHost {
     /// Carries on what the store has completed.
     pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.handle_completions(now, effects);
-        while let Some(ticket) = self.store.poll_woken() {
+        while let Some(ticket) = self.state.store.poll_woken() {
             let (request, _) = requests::of_ticket(ticket);
             self.retry_fetch_here(request, effects);
         }
-        while let Some(read) = self.store.poll_read() {
-            match self.cluster.as_mut().filter(|cluster| cluster.replicas.waits_for(read.ticket)) {
-                Some(cluster) => cluster.replicas.handle_read(now, read, &self.store),
+        while let Some(read) = self.state.store.poll_read() {
+            match self.state.cluster.as_mut().filter(|cluster| cluster.replicas.waits_for(read.ticket)) {
+                Some(cluster) => cluster.replicas.handle_read(now, read, &self.state.store),
                 None => self.handle_segment_read(now, read, effects),
             }
         }
-        while let Some(fault) = self.store.poll_fault() {
+        while let Some(fault) = self.state.store.poll_fault() {
             if let Some(telling) = self.faults.handle(now, fault) {
-                telling.tell(&self.catalog);
+                telling.tell(&self.state.catalog);
             }
         }
-        let words = full_disk_words(self.cluster.is_some());
-        self.faults.note_room(self.identity.shard, self.store.lacks_disk_room(), words);
-        self.faults.note_clock(self.identity.shard, self.store.held_back());
+        let words = full_disk_words(self.state.cluster.is_some());
+        self.faults.note_room(self.state.identity.shard, self.state.store.lacks_disk_room(), words);
+        self.faults.note_clock(self.state.identity.shard, self.state.store.held_back());
         self.poll_former_logs(effects);
     }
 }
@@ -427,9 +413,9 @@ impl Host for ShardHost {
 
     fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
-        self.store.handle_time(now.mono);
-        if let Some(cluster) = &mut self.cluster {
-            cluster.replicas.handle_time(now.mono, &mut self.store);
+        self.state.store.handle_time(now.mono);
+        if let Some(cluster) = &mut self.state.cluster {
+            cluster.replicas.handle_time(now.mono, &mut self.state.store);
         }
         let Some(event) = self.handle_link(now, event, effects) else { return };
         match event {
@@ -457,12 +443,12 @@ impl Host for ShardHost {
             }
             Event::File { token, result } => {
                 if !self.handle_former_logs_step(now.mono, token, &result, effects) {
-                    self.store.handle_file(now, token, result, effects);
+                    self.state.store.handle_file(now, token, result, effects);
                     self.handle_store(now.mono, effects);
                 }
             }
-            Event::Inspected { inspected } => self.store.handle_inspected(now, inspected),
-            Event::Compacted { compacted } => self.store.handle_compacted(now, compacted, effects),
+            Event::Inspected { inspected } => self.state.store.handle_inspected(now, inspected),
+            Event::Compacted { compacted } => self.state.store.handle_compacted(now, compacted, effects),
             Event::Computed { token, result } => self.handle_password_checked(now.mono, token, result),
             Event::Mail { from, mail } => self.handle_mail(now, from, mail, effects),
             Event::Shutdown => self.handle_shutdown(now.mono, effects),
@@ -476,14 +462,14 @@ impl Host for ShardHost {
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
         self.poll_listings(now.mono);
-        self.poll_heat(now.mono);
+        poll_heat(self, now.mono);
         self.unmute(now.mono);
         self.resume_connections(now, effects);
         self.resume_producers(now, effects);
         while let Some(request) = self.requests.pop_due(now.mono) {
             self.finish_fetch_here(request, effects);
         }
-        self.store.answer_held_up(now.mono);
+        self.state.store.answer_held_up(now.mono);
         self.retry_former_logs(now.mono, effects);
         self.handle_store(now.mono, effects);
         // Until nothing more goes out or comes back by itself: only an event can wake who waits then.
@@ -498,25 +484,25 @@ impl Host for ShardHost {
         self.poll_lookings(effects);
         // Before the store, so that closing the log lets its last group go in this very turn.
         self.poll_life(now.mono, effects);
-        self.resume_portions(now, effects);
+        resume_portions(self, now, effects);
         self.poll_cluster(now.mono, effects);
         self.poll_growth(now, effects);
         self.answer_changes_without_room(now.mono, effects);
         // It decides on what is applied, which may have changed just now.
         self.poll_controller(now.wall, effects);
         let before_writes = effects.len();
-        self.store.finish_turn(now, effects);
+        self.state.store.finish_turn(now, effects);
         // What other copies lack is read for them behind the log's own write.
-        self.feed_copies(now.mono, effects);
-        self.send_ahead_of(before_writes, now.mono, effects);
+        self.state.feed_copies(now.mono, effects);
+        self.state.send_ahead_of(before_writes, now.mono, effects);
         self.watch_cluster(now);
-        self.cut_off_slow_clients(now.mono, effects);
+        self.clients.cut_off_slow_clients(now.mono, effects);
         self.cut_off_strangers(now.mono, effects);
-        self.audit.tell(now.mono);
+        self.access.audit.tell(now.mono);
         self.poll_long_answers();
-        self.poll_touched(now.mono, effects);
-        while let Some(id) = self.frame_room.poll_admitted(now.mono) {
-            self.poll_connection(now.mono, id, effects);
+        self.clients.poll_touched(now.mono, effects);
+        while let Some(id) = self.clients.frame_room.poll_admitted(now.mono) {
+            self.clients.poll_connection(now.mono, id, effects);
         }
         self.poll_links(now.mono, effects);
         self.poll_metadata_post(effects);
@@ -526,7 +512,7 @@ impl Host for ShardHost {
     }
 
     fn handle_turn(&mut self, began: Mono, ended: Mono) {
-        self.turns.handle(began, ended);
+        self.clients.turns.handle(began, ended);
     }
 
     fn handle_work(&mut self, took: Duration) {
@@ -536,28 +522,28 @@ impl Host for ShardHost {
     fn deadline(&self) -> Option<Mono> {
         let former_logs = self.former_logs.as_ref().filter(|_| self.life == Life::Serving);
         let deadlines = [
-            self.store.deadline(),
+            self.state.store.deadline(),
             self.requests.deadline(),
             self.life.deadline(),
-            self.frame_room.deadline(),
-            self.congestion.deadline(),
-            self.portions.deadline(),
-            self.slow_clients.deadline(),
+            self.clients.frame_room.deadline(),
+            self.data.congestion.deadline(),
+            self.kafka_work.portions.deadline(),
+            self.clients.slow_clients.deadline(),
             self.groups.deadline(),
             self.transactions.deadline(),
-            self.long_answers.deadline(),
-            self.adjusting.deadline(),
-            self.leaving.deadline(),
-            self.lookings.deadline(),
-            self.login_desk.deadline(),
-            self.audit.deadline(),
-            self.throttling.deadline(self.catalog.quotas()),
-            self.controller.as_ref().and_then(Controller::deadline),
-            self.turns.deadline(),
-            self.growth.deadline(),
+            self.clients.long_answers.deadline(),
+            self.metadata_work.adjusting.deadline(),
+            self.metadata_work.leaving.deadline(),
+            self.data.lookings.deadline(),
+            self.access.login_desk.deadline(),
+            self.access.audit.deadline(),
+            self.throttling.deadline(self.state.catalog.quotas()),
+            self.state.controller.as_ref().and_then(Controller::deadline),
+            self.clients.turns.deadline(),
+            self.state.growth.deadline(),
             former_logs.and_then(FormerLogRemoval::deadline),
-            self.links.as_ref().and_then(Links::deadline),
-            self.cluster.as_ref().and_then(Cluster::deadline),
+            self.state.links.as_ref().and_then(Links::deadline),
+            self.state.cluster.as_ref().and_then(Cluster::deadline),
         ];
         deadlines.into_iter().flatten().min()
     }

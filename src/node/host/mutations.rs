@@ -62,7 +62,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let &Mutations { now, partitions, may_refuse, has_refused, .. } = mutations;
-        if !self.has_quotas() {
+        if !self.state.has_quotas() {
             return self.ask_controller(from, form, commands, effects);
         }
         // Without commands it is answered at once, and has to know of its wait by then. With some it may be looked at again.

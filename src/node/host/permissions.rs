@@ -15,6 +15,7 @@ use ringmain_wire::native::errors::NOT_PERMITTED;
 use super::ShardHost;
 use super::audit::Refused;
 use super::requester::Requester;
+use crate::host::components::{AccessControl, Clients};
 
 /// What decides, as it is now.
 #[derive(Clone, Copy)]
@@ -115,7 +116,7 @@ fn caller(from: &Requester) -> Caller<'_> {
 impl ShardHost {
     /// Who decides.
     pub(crate) fn judge(&self) -> Judge<'_> {
-        Judge::new(&self.catalog, self.login_desk.logins.demand)
+        Judge::new(&self.state.catalog, self.access.login_desk.logins.demand)
     }
 
     /// Whether a client may do something. `api` is what it has asked with, for the log.
@@ -132,7 +133,13 @@ impl ShardHost {
         }
         let (is_allowed, by) = judge.decide(from, operation, resource);
         is_allowed
-            || self.is_only_told(judge, from, api, Wish::new(from.user.as_deref(), operation, resource), by)
+            || self.access.is_only_told(
+                judge,
+                from,
+                api,
+                Wish::new(from.user.as_deref(), operation, resource),
+                by,
+            )
     }
 
     /// Whether there may be something of a kind that a client may do that with.
@@ -147,9 +154,9 @@ impl ShardHost {
         if judge.is_open() || judge.is_above(caller(from)) {
             return true;
         }
-        let is_allowed = self.catalog.permissions().allow_anywhere(caller(from), operation, kind);
+        let is_allowed = self.state.catalog.permissions().allow_anywhere(caller(from), operation, kind);
         let wish = || Wish::new(from.user.as_deref(), operation, Resource { kind, name: ANY });
-        is_allowed || self.is_only_told(judge, from, api, wish(), None)
+        is_allowed || self.access.is_only_told(judge, from, api, wish(), None)
     }
 
     /// Whether a client may create a topic of that name.
@@ -163,7 +170,9 @@ impl ShardHost {
         self.judge().allows(from, Operation::IdempotentWrite, Resource::CLUSTER)
             || self.permits_anywhere(from, api, Operation::Write, Kind::Topic)
     }
+}
 
+impl AccessControl {
     /// Writes a refusal down; whether that is all that becomes of it.
     fn is_only_told(
         &self,
@@ -183,7 +192,9 @@ impl ShardHost {
         });
         is_trial
     }
+}
 
+impl Clients {
     /// Who is at the other end of a connection, to tell what may be shown to him of an answer.
     pub(crate) fn requester(&self, connection: ConnectionId) -> Option<&Requester> {
         self.connections.get(&connection).map(super::connection::Connection::client)

@@ -15,13 +15,13 @@ use crate::data::fetch_post::FetchPost;
 
 impl ShardHost {
     pub(super) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let sent = connection.handle_sent(now);
         for times in sent.iter().filter_map(|sending| sending.times) {
             self.stages.handle_replied(now, times);
         }
         self.release(sent.into_iter().map(|sending| sending.owner).zip(segments));
-        self.resumed.push(id);
+        self.clients.resumed.push(id);
     }
 
     pub(super) fn handle_closed(
@@ -30,12 +30,12 @@ impl ShardHost {
         unsent: Vec<Bytes>,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(mut connection) = self.connections.remove(&id) else { return };
-        self.login_desk.seating.handle_closed(id);
-        self.frame_room.give_back(id);
-        self.congestion.forget(id);
-        self.portions.forget(id);
-        self.seeking.forget(id);
+        let Some(mut connection) = self.clients.connections.remove(&id) else { return };
+        self.access.login_desk.seating.handle_closed(id);
+        self.clients.frame_room.give_back(id);
+        self.data.congestion.forget(id);
+        self.kafka_work.portions.forget(id);
+        self.kafka_work.seeking.forget(id);
         self.throttling.forget(id, connection.standing.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
         let queued: Vec<_> =
@@ -53,7 +53,7 @@ impl ShardHost {
         for (owner, bytes) in segments {
             match owner {
                 None => {}
-                Some(owner) if owner == self.identity.shard => self.lending.give_back(bytes.len()),
+                Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
                 Some(owner) => foreign.entry(owner).or_default().push(bytes),
             }
         }

@@ -19,6 +19,11 @@ use super::stats::ShardReports;
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
+use crate::host::components::Clients;
+use crate::kafka::form::{answer_kafka_decisions, answer_kafka_reports};
+use crate::native::permissions::without_hidden_offsets;
+use crate::native::stats::native_reports;
+use crate::native::topics::native_decision;
 use crate::{kafka, native};
 
 /// The answer that a request waits for.
@@ -105,12 +110,12 @@ impl ShardHost {
             Form::Native(form) => form.produced(parts),
             Form::Kafka(form) => form.produced(parts, self.throttle_time_ms(reply.key.connection)),
         };
-        self.answer_timed(reply.key, bytes, Some(times));
+        self.clients.answer_timed(reply.key, bytes, Some(times));
     }
 
     /// Partitions were read.
     pub(crate) fn answer_fetched(&mut self, reply: Reply, mut parts: Vec<(FetchedPart, Vec<Segment>)>) {
-        let connection = self.connections.get_mut(&reply.key.connection);
+        let connection = self.clients.connections.get_mut(&reply.key.connection);
         if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_void)) {
             let withheld = parts.iter_mut().flat_map(|(part, segments)| {
                 (part.bytes, part.aborted) = (0, Vec::new());
@@ -122,13 +127,84 @@ impl ShardHost {
             Form::Native(form) => form.fetched(parts),
             Form::Kafka(form) => form.fetched(parts),
         };
-        if self.has_quotas() {
+        if self.state.has_quotas() {
             let bytes = segments.iter().map(|segment| segment.bytes.len()).sum();
             self.charge(self.stages.event_began(), reply.key.connection, Key::Consume, bytes);
         }
         self.answer(reply.key, segments);
     }
 
+    /// The controller has decided on all that a request asked for, and every shard knows.
+    pub(crate) fn answer_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
+        match reply.form {
+            Form::Native(form) => {
+                // Its client may have gone.
+                let Some(from) = self.clients.requester(reply.key.connection) else { return };
+                let bytes = native_decision(self, from, form, decisions);
+                self.clients.answer_own(reply.key, bytes);
+            }
+            Form::Kafka(form) => answer_kafka_decisions(self, reply.key, form, decisions),
+        }
+    }
+
+    /// All that a request asks about transactions is answered.
+    pub(crate) fn answer_transactions(&mut self, reply: Reply, mut answers: Vec<TransactionAnswer>) {
+        // Its client may have gone.
+        let Some(from) = self.clients.requester(reply.key.connection) else { return };
+        let judge = self.judge();
+        for answer in &mut answers {
+            let TransactionAnswer::Described(all) = answer else { continue };
+            all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
+            all.iter_mut()
+                .for_each(|it| it.topics.retain(|topic| judge.shows(from, Resource::topic(&topic.name))));
+        }
+        let bytes = match reply.form {
+            Form::Native(form) => form.transactions(answers),
+            Form::Kafka(form) => form.transactions(answers),
+        };
+        self.clients.answer_own(reply.key, bytes);
+    }
+
+    /// A coordinator has answered the one question that a request asks.
+    pub(crate) fn answer_group(&mut self, reply: Reply, answer: groups::Answer) {
+        let bytes = match reply.form {
+            Form::Native(form) => {
+                let bytes = form.group_answer(answer);
+                return self.answer_group_frame(reply.key, bytes);
+            }
+            Form::Kafka(form) => {
+                // Its client may have gone.
+                let Some(from) = self.clients.requester(reply.key.connection) else { return };
+                form.group_answer(answer, kafka::Sight::new(self.judge(), from))
+            }
+        };
+        self.clients.answer_own(reply.key, bytes);
+    }
+
+    /// The same with a frame for a native client, which another node may have made.
+    pub(crate) fn answer_group_frame(&mut self, key: AnswerKey, frame: Bytes) {
+        let frame = match self.clients.requester(key.connection) {
+            Some(from) => without_hidden_offsets(self, from, frame),
+            None => frame,
+        };
+        self.clients.answer_own(key, frame);
+    }
+
+    /// Shards have told of themselves.
+    pub(crate) fn answer_reports(&mut self, reply: Reply, question: Question, reports: ShardReports) {
+        match reply.form {
+            Form::Native(form) => {
+                // Nobody is left whom it could be told.
+                let Some(from) = self.clients.requester(reply.key.connection) else { return };
+                let bytes = native_reports(self, from, form, question, reports);
+                self.clients.answer_own(reply.key, bytes);
+            }
+            Form::Kafka(form) => answer_kafka_reports(self, reply.key, form, reports),
+        }
+    }
+}
+
+impl Clients {
     /// Offsets were looked for.
     pub(crate) fn answer_offsets(&mut self, reply: Reply, parts: Vec<Listed>) {
         let bytes = match reply.form {
@@ -147,37 +223,6 @@ impl ShardHost {
         self.answer_own(reply.key, bytes);
     }
 
-    /// The controller has decided on all that a request asked for, and every shard knows.
-    pub(crate) fn answer_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
-        match reply.form {
-            Form::Native(form) => {
-                // Its client may have gone.
-                let Some(from) = self.requester(reply.key.connection) else { return };
-                let bytes = self.native_decision(from, form, decisions);
-                self.answer_own(reply.key, bytes);
-            }
-            Form::Kafka(form) => self.answer_kafka_decisions(reply.key, form, decisions),
-        }
-    }
-
-    /// All that a request asks about transactions is answered.
-    pub(crate) fn answer_transactions(&mut self, reply: Reply, mut answers: Vec<TransactionAnswer>) {
-        // Its client may have gone.
-        let Some(from) = self.requester(reply.key.connection) else { return };
-        let judge = self.judge();
-        for answer in &mut answers {
-            let TransactionAnswer::Described(all) = answer else { continue };
-            all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
-            all.iter_mut()
-                .for_each(|it| it.topics.retain(|topic| judge.shows(from, Resource::topic(&topic.name))));
-        }
-        let bytes = match reply.form {
-            Form::Native(form) => form.transactions(answers),
-            Form::Kafka(form) => form.transactions(answers),
-        };
-        self.answer_own(reply.key, bytes);
-    }
-
     /// A producer id was set aside, or none can be had.
     pub(crate) fn answer_producer(&mut self, reply: Reply, producer: Result<ProducerId, &Refusal>) {
         let bytes = match reply.form {
@@ -185,43 +230,5 @@ impl ShardHost {
             Form::Kafka(form) => form.producer(producer),
         };
         self.answer_own(reply.key, bytes);
-    }
-
-    /// A coordinator has answered the one question that a request asks.
-    pub(crate) fn answer_group(&mut self, reply: Reply, answer: groups::Answer) {
-        let bytes = match reply.form {
-            Form::Native(form) => {
-                let bytes = form.group_answer(answer);
-                return self.answer_group_frame(reply.key, bytes);
-            }
-            Form::Kafka(form) => {
-                // Its client may have gone.
-                let Some(from) = self.requester(reply.key.connection) else { return };
-                form.group_answer(answer, kafka::Sight::new(self.judge(), from))
-            }
-        };
-        self.answer_own(reply.key, bytes);
-    }
-
-    /// The same with a frame for a native client, which another node may have made.
-    pub(crate) fn answer_group_frame(&mut self, key: AnswerKey, frame: Bytes) {
-        let frame = match self.requester(key.connection) {
-            Some(from) => self.without_hidden_offsets(from, frame),
-            None => frame,
-        };
-        self.answer_own(key, frame);
-    }
-
-    /// Shards have told of themselves.
-    pub(crate) fn answer_reports(&mut self, reply: Reply, question: Question, reports: ShardReports) {
-        match reply.form {
-            Form::Native(form) => {
-                // Nobody is left whom it could be told.
-                let Some(from) = self.requester(reply.key.connection) else { return };
-                let bytes = self.native_reports(from, form, question, reports);
-                self.answer_own(reply.key, bytes);
-            }
-            Form::Kafka(form) => self.answer_kafka_reports(reply.key, form, reports),
-        }
     }
 }

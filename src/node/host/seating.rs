@@ -17,6 +17,7 @@ use ringmain_wire::native::messages::Counter;
 use super::ShardHost;
 use super::mail::Mail;
 use super::requester::Requester;
+use crate::host::components::AccessControl;
 
 /// Who has no seat is kept so long to hear of it, or to prove to be the gateway.
 const KEPT_FOR: Duration = Duration::from_secs(5);
@@ -129,32 +130,43 @@ impl Seating {
 impl ShardHost {
     /// Its connections count among these, as those of the other shards do. It has `room` for so many itself.
     pub fn set_seats(&mut self, seats: Arc<Seats>, room: usize) {
-        self.login_desk.seating.seats = seats;
-        self.login_desk.seating.room = room as u64;
+        self.access.login_desk.seating.seats = seats;
+        self.access.login_desk.seating.room = room as u64;
     }
 
     /// Somebody has connected. On a full node the newcomer gets the seat of one who has to log in and has not: silence must not keep users out.
     pub(super) fn seat(&mut self, now: Mono, from: &Requester, effects: &mut Effects<Mail>) -> Placed {
-        let mut seat = self.login_desk.seating.seats.take(from.address());
+        let mut seat = self.access.login_desk.seating.seats.take(from.address());
         if matches!(seat, Err(Full::Node(_))) && self.unseat_oldest_stranger(effects) {
-            seat = self.login_desk.seating.seats.take(from.address());
+            seat = self.access.login_desk.seating.seats.take(from.address());
         }
-        self.login_desk.seating.place(now, from, seat)
+        self.access.login_desk.seating.place(now, from, seat)
     }
 
     /// Connections without a seat end whose clients have said nothing.
     pub(super) fn cut_off_unseated(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let seating = &mut self.login_desk.seating;
+        let seating = &mut self.access.login_desk.seating;
         while seating.deadline().is_some_and(|end| end <= now)
             && let Some((_, id)) = seating.ends.pop_first()
         {
-            if let Some(connection) = self.connections.get_mut(&id) {
+            if let Some(connection) = self.clients.connections.get_mut(&id) {
                 seating.turn_away(now, connection.client());
                 connection.abort(effects);
             }
         }
     }
 
+    /// How near the node is to its limit. The first shard tells it for all of them.
+    pub(super) fn seat_counters(&self) -> impl Iterator<Item = Counter> {
+        let seats = &self.access.login_desk.seating.seats;
+        let is_told = self.state.identity.shard == ShardId(0) && seats.limit() > 0;
+        let counters = [("node_connections", seats.taken()), ("node_connections_limit", seats.limit())];
+        let counters = counters.into_iter().filter(move |_| is_told);
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+}
+
+impl AccessControl {
     /// What has become of this shard's connections.
     pub(super) fn connection_counters(&self) -> impl Iterator<Item = Counter> {
         let Seating { opened, closed, refused, .. } = self.login_desk.seating;
@@ -170,15 +182,6 @@ impl ShardHost {
     pub(super) fn room_counter(&self) -> Option<Counter> {
         let value = self.login_desk.seating.room;
         (value > 0).then(|| Counter { name: "connections_limit".to_owned(), value })
-    }
-
-    /// How near the node is to its limit. The first shard tells it for all of them.
-    pub(super) fn seat_counters(&self) -> impl Iterator<Item = Counter> {
-        let seats = &self.login_desk.seating.seats;
-        let is_told = self.identity.shard == ShardId(0) && seats.limit() > 0;
-        let counters = [("node_connections", seats.taken()), ("node_connections_limit", seats.limit())];
-        let counters = counters.into_iter().filter(move |_| is_told);
-        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 }
 
@@ -252,7 +255,7 @@ mod tests {
 
     /// Opened, closed and refused.
     fn counts(node: &TestNode, shard: usize) -> Vec<u64> {
-        node.shard(shard).connection_counters().map(|counter| counter.value).collect()
+        node.shard(shard).access.connection_counters().map(|counter| counter.value).collect()
     }
 
     #[test]
@@ -265,7 +268,7 @@ mod tests {
         assert!(words.contains("listen.connections_max allows (2)"), "{words}");
         let kafka = connect(&mut node, 1, Listener::Kafka, "10.0.0.4");
         assert!(node.is_closed(kafka));
-        assert_eq!(node.shard(1).login_desk.seating.untold, 1, "the log has told of the first alone");
+        assert_eq!(node.shard(1).access.login_desk.seating.untold, 1, "the log has told of the first alone");
         assert_eq!(node.shard(0).seat_counters().map(|counter| counter.value).collect::<Vec<_>>(), [2, 2]);
         node.send(first, &[]);
         greet(&mut node, 1, "10.0.0.4", "").unwrap();
@@ -283,13 +286,13 @@ mod tests {
         assert_eq!([oldest, older, new].map(|id| node.is_closed(id)), [true, false, false]);
         let newer = connect(&mut node, 0, Listener::Kafka, "10.0.0.5");
         assert_eq!([older, new, newer].map(|id| node.is_closed(id)), [true, false, false]);
-        assert_eq!(node.shard(0).login_desk.seating.seats.taken(), 2);
+        assert_eq!(node.shard(0).access.login_desk.seating.seats.taken(), 2);
     }
 
     #[test]
     fn every_shard_tells_its_own_limit() {
         let node = node(2, 0);
-        let told = [0, 1].map(|shard| node.shard(shard).room_counter().map(|counter| counter.value));
+        let told = [0, 1].map(|shard| node.shard(shard).access.room_counter().map(|counter| counter.value));
         assert_eq!(told, [Some(50); 2]);
     }
 

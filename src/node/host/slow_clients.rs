@@ -7,8 +7,8 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
-use super::ShardHost;
 use super::mail::Mail;
+use crate::host::components::Clients;
 
 /// Between two looks for answers that nobody takes.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -50,7 +50,7 @@ impl SlowClients {
     }
 }
 
-impl ShardHost {
+impl Clients {
     /// Starts what a connection has to start.
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };

@@ -18,6 +18,9 @@ use super::reply::{Form, Reply};
 use super::requester::Requester;
 use super::requests::Waiting;
 use crate::cluster::rollout;
+use crate::host::components::{Clients, ShardState};
+use crate::hot::host::{heat_counters, heat_here};
+use crate::kafka::describe_quorum::metadata_log;
 
 /// A question about several shards, on its way through them.
 #[derive(Debug)]
@@ -56,17 +59,17 @@ struct PartitionTotals {
 impl ShardHost {
     /// How many shares of fetches have had to wait for memory that others had not given back.
     pub fn fetches_held_back(&self) -> u64 {
-        self.lending.waits()
+        self.data.lending.waits()
     }
 
     /// How many produce requests have had to wait for room.
     pub fn produces_held_back(&self) -> u64 {
-        self.congestion.waits()
+        self.data.congestion.waits()
     }
 
     /// Open connections.
     pub fn connections(&self) -> usize {
-        self.connections.len()
+        self.clients.connections.len()
     }
 
     /// Asks shards of this node, one at least.
@@ -79,14 +82,14 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let others: Vec<ShardId> =
-            wanted.iter().copied().filter(|&shard| shard != self.identity.shard).collect();
+            wanted.iter().copied().filter(|&shard| shard != self.state.identity.shard).collect();
         for &shard in &others {
             if !self.peers.has_room(shard, Asking::Request) {
                 self.peers.stall(shard, Asking::Request, from.connection);
                 return Flow::Wait;
             }
         }
-        if !self.connections.contains_key(&from.connection) {
+        if !self.clients.connections.contains_key(&from.connection) {
             return Flow::Next;
         }
         let number = self.requests.next_number();
@@ -96,7 +99,7 @@ impl ShardHost {
             Question::Heat { this_node_only: false } => self.ask_heat(number),
             _ => 0,
         };
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         self.requests.insert(Waiting::Stats(StatsGather {
             reply: Reply { key: connection.reserve_answer(), form },
             question,
@@ -152,77 +155,48 @@ impl ShardHost {
     pub(crate) fn report(&self, question: Question) -> ShardReport {
         match question {
             Question::Stats => ShardReport::Stats(self.stats_here()),
-            Question::Heat { .. } => ShardReport::Heat(Some(self.heat_here())),
-            Question::Sizes => ShardReport::Sizes(self.sizes()),
+            Question::Heat { .. } => ShardReport::Heat(Some(heat_here(self))),
+            Question::Sizes => ShardReport::Sizes(self.state.sizes()),
             Question::Stages => {
-                ShardReport::Stages(self.stages.tell(self.identity.shard, self.store.stages()))
+                ShardReport::Stages(self.stages.tell(self.state.identity.shard, self.state.store.stages()))
             }
-            Question::Replicas(topic) => ShardReport::Replicas(self.replicas_here(topic)),
+            Question::Replicas(topic) => ShardReport::Replicas(self.state.replicas_here(topic)),
             Question::Cluster => ShardReport::Cluster(self.describe_cluster()),
-            Question::Drivers => ShardReport::Drivers(self.describe_drivers()),
-            Question::Quorum => ShardReport::Quorum(self.metadata_log()),
+            Question::Drivers => ShardReport::Drivers(self.state.describe_drivers()),
+            Question::Quorum => ShardReport::Quorum(metadata_log(&self.state)),
             Question::Layout { with_topics } => {
-                ShardReport::Layout(Box::new(self.describe_layout(with_topics)))
+                ShardReport::Layout(Box::new(self.state.describe_layout(with_topics)))
             }
-            Question::Loss => {
-                ShardReport::Loss(Box::new(self.describe_loss()), self.identity.shard == ShardId(0))
-            }
+            Question::Loss => ShardReport::Loss(
+                Box::new(self.state.describe_loss()),
+                self.state.identity.shard == ShardId(0),
+            ),
         }
-    }
-
-    fn sizes(&self) -> Vec<(PartitionId, u64)> {
-        let size = |partition: &Partition| {
-            let unsettled = partition.tail().from(partition.settled_end());
-            let unsettled: usize = unsettled.map(|batch| batch.bytes.len()).sum();
-            (partition.id(), partition.segments().bytes() + unsettled as u64)
-        };
-        self.store.partitions().map(size).collect()
     }
 
     fn stats_here(&self) -> ShardStats {
         let owners = [
-            self.connection_memory(),
-            self.frame_room.memory(),
-            self.lending.memory(),
+            self.clients.connection_memory(),
+            self.clients.frame_room.memory(),
+            self.data.lending.memory(),
             self.groups.memory(),
             self.transactions.memory(),
-            self.congestion.memory(),
+            self.data.congestion.memory(),
             self.throttling.memory(),
         ];
-        let distant = self.cluster.as_ref().map(|cluster| cluster.distant.memory());
-        let owners = self.store.memory().into_iter().chain(owners).chain(distant);
-        let memory = owners.chain(self.encryption_memory()).map(|owner| MemoryUse {
+        let distant = self.state.cluster.as_ref().map(|cluster| cluster.distant.memory());
+        let owners = self.state.store.memory().into_iter().chain(owners).chain(distant);
+        let memory = owners.chain(self.access.encryption_memory()).map(|owner| MemoryUse {
             owner: owner.name.to_owned(),
             bytes: owner.bytes as u64,
             bytes_max: owner.bytes_max.map(|bytes| bytes as u64),
         });
-        ShardStats { shard: self.identity.shard, memory: memory.collect(), counters: self.counters() }
-    }
-
-    /// What connections hold that is counted nowhere else: small frames, and answers that carry no records.
-    fn connection_memory(&self) -> MemoryOwner {
-        let held = self.connections.iter().map(|(&id, connection)| {
-            let is_in_room = self.frame_room.is_held_by(id);
-            connection.made_bytes() + if is_in_room { 0 } else { connection.received_bytes() }
-        });
-        let bytes = held.sum::<usize>() + self.long_answers.bytes();
-        MemoryOwner { name: "connections", bytes, bytes_max: None }
-    }
-
-    fn partition_totals(&self) -> PartitionTotals {
-        let mut totals = PartitionTotals::default();
-        for partition in self.store.partitions() {
-            totals.partitions += 1;
-            totals.damaged += u64::from(partition.is_damaged());
-            totals.segments += partition.segments().extents().len() as u64;
-            totals.segment_bytes += partition.segments().bytes();
-        }
-        totals
+        ShardStats { shard: self.state.identity.shard, memory: memory.collect(), counters: self.counters() }
     }
 
     /// This shard's counters, as `cluster info` and `cluster health` get them.
     pub fn counters(&self) -> Vec<Counter> {
-        let PartitionTotals { partitions, damaged, segments, segment_bytes } = self.partition_totals();
+        let PartitionTotals { partitions, damaged, segments, segment_bytes } = self.state.partition_totals();
         let StoreCounters {
             batches,
             batch_bytes,
@@ -247,44 +221,44 @@ impl ShardHost {
             compacted_away_bytes,
             index_files_written,
             index_files_read,
-        } = self.store.counters();
+        } = self.state.store.counters();
         let counters = [
-            ("connections", self.connections.len() as u64),
-            ("connections_cut_off_total", self.slow_clients.cut_off()),
-            ("logins_failed_total", self.login_desk.failed()),
-            ("requests_refused_total", self.audit.refused()),
+            ("connections", self.clients.connections.len() as u64),
+            ("connections_cut_off_total", self.clients.slow_clients.cut_off()),
+            ("logins_failed_total", self.access.login_desk.failed()),
+            ("requests_refused_total", self.access.audit.refused()),
             ("throttled_total", self.throttling.throttled()),
             ("throttled_ms", self.throttling.waited_ms()),
             ("groups", self.groups.count() as u64),
             ("storage_faults_total", self.faults.met()),
-            ("fetches_held_back_total", self.lending.waits()),
-            ("produces_held_back_total", self.congestion.waits()),
-            ("turn_longest_ms", self.turns.longest_ms()),
-            ("turns_long_total", self.turns.long()),
+            ("fetches_held_back_total", self.data.lending.waits()),
+            ("produces_held_back_total", self.data.congestion.waits()),
+            ("turn_longest_ms", self.clients.turns.longest_ms()),
+            ("turns_long_total", self.clients.turns.long()),
             ("partitions", partitions),
             ("partitions_damaged", damaged),
-            ("without_io_uring", u64::from(self.drivers.is_without_uring())),
-            ("disk_full", u64::from(self.store.lacks_disk_room())),
+            ("without_io_uring", u64::from(self.state.drivers.is_without_uring())),
+            ("disk_full", u64::from(self.state.store.lacks_disk_room())),
             (
                 "partitions_held_by_clock",
-                self.store.held_back().map_or(0, |held_back| held_back.partitions as u64),
+                self.state.store.held_back().map_or(0, |held_back| held_back.partitions as u64),
             ),
-            ("segments_unserved", self.store.segments_unserved() as u64),
-            ("segments_corrupt", self.store.segments_corrupt() as u64),
-            ("inspections_held_up", u64::from(self.store.is_upkeep_held_up())),
-            ("partitions_without_leader", self.leaderless()),
-            ("partitions_under_replicated", self.under_replicated()),
-            ("copies_left_sync_total", self.copies_left_sync()),
-            ("partitions_catching_up", self.catching_up()),
-            ("partitions_moving", self.moving_here()),
-            ("moved_bytes_total", self.moved_bytes()),
-            ("metadata_level", self.metadata_level().get().into()),
-            ("outside_cluster", u64::from(self.is_outside_cluster())),
-            ("nodes_unreachable", self.unreachable_nodes()),
-            ("without_quorum", u64::from(self.is_without_quorum())),
-            ("clock_difference_ms", self.clock_difference_ms()),
-            ("log_bytes", self.store.log_bytes()),
-            ("log_bytes_max", self.store.log_bytes_max()),
+            ("segments_unserved", self.state.store.segments_unserved() as u64),
+            ("segments_corrupt", self.state.store.segments_corrupt() as u64),
+            ("inspections_held_up", u64::from(self.state.store.is_upkeep_held_up())),
+            ("partitions_without_leader", self.state.leaderless()),
+            ("partitions_under_replicated", self.state.under_replicated()),
+            ("copies_left_sync_total", self.state.copies_left_sync()),
+            ("partitions_catching_up", self.state.catching_up()),
+            ("partitions_moving", self.state.moving_here()),
+            ("moved_bytes_total", self.state.moved_bytes()),
+            ("metadata_level", self.state.metadata_level().get().into()),
+            ("outside_cluster", u64::from(self.state.is_outside_cluster())),
+            ("nodes_unreachable", self.state.unreachable_nodes()),
+            ("without_quorum", u64::from(self.state.is_without_quorum())),
+            ("clock_difference_ms", self.state.clock_difference_ms()),
+            ("log_bytes", self.state.store.log_bytes()),
+            ("log_bytes_max", self.state.store.log_bytes_max()),
             ("segments", segments),
             ("segment_bytes", segment_bytes),
             ("batches_appended_total", batches),
@@ -314,17 +288,51 @@ impl ShardHost {
         let counters = counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value });
         // Behind those that all shards have.
         counters
-            .chain(self.heat_counters())
-            .chain(self.connection_counters())
-            .chain(self.room_counter())
+            .chain(heat_counters(self))
+            .chain(self.access.connection_counters())
+            .chain(self.access.room_counter())
             .chain(self.trace_counters())
             .chain(self.encryption_counters())
             .chain(self.login_counters())
-            .chain(self.kafka.disk.counters(self.identity.shard))
+            .chain(self.kafka.disk.counters(self.state.identity.shard))
             .chain(self.seat_counters())
-            .chain(self.nodes_behind().into_iter().map(counter_of))
-            .chain(self.level_held_back())
+            .chain(self.state.nodes_behind().into_iter().map(counter_of))
+            .chain(self.state.level_held_back())
             .chain(rollout::counters(self))
             .collect()
+    }
+}
+
+impl ShardState {
+    fn sizes(&self) -> Vec<(PartitionId, u64)> {
+        let size = |partition: &Partition| {
+            let unsettled = partition.tail().from(partition.settled_end());
+            let unsettled: usize = unsettled.map(|batch| batch.bytes.len()).sum();
+            (partition.id(), partition.segments().bytes() + unsettled as u64)
+        };
+        self.store.partitions().map(size).collect()
+    }
+
+    fn partition_totals(&self) -> PartitionTotals {
+        let mut totals = PartitionTotals::default();
+        for partition in self.store.partitions() {
+            totals.partitions += 1;
+            totals.damaged += u64::from(partition.is_damaged());
+            totals.segments += partition.segments().extents().len() as u64;
+            totals.segment_bytes += partition.segments().bytes();
+        }
+        totals
+    }
+}
+
+impl Clients {
+    /// What connections hold that is counted nowhere else: small frames, and answers that carry no records.
+    fn connection_memory(&self) -> MemoryOwner {
+        let held = self.connections.iter().map(|(&id, connection)| {
+            let is_in_room = self.frame_room.is_held_by(id);
+            connection.made_bytes() + if is_in_room { 0 } else { connection.received_bytes() }
+        });
+        let bytes = held.sum::<usize>() + self.long_answers.bytes();
+        MemoryOwner { name: "connections", bytes, bytes_max: None }
     }
 }

@@ -10,6 +10,7 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::Counter;
 
 use super::ShardHost;
+use crate::host::components::AccessControl;
 
 /// What a node with a certificate tells of that, and of those who connect over TLS.
 #[derive(Debug)]
@@ -23,22 +24,17 @@ pub struct EncryptionTold {
 impl ShardHost {
     /// Clients at the wrong port are sent to these.
     pub fn set_client_ports(&mut self, ports: ClientPorts) {
-        self.wrong_ports = WrongPorts::new(ports);
+        self.clients.wrong_ports = WrongPorts::new(ports);
     }
 
     /// This node has a certificate, and counts who connects over TLS.
     pub fn set_encryption(&mut self, encryption: Option<EncryptionTold>) {
-        self.encryption = encryption;
-    }
-
-    /// What encryption takes of its memory.
-    pub(super) fn encryption_memory(&self) -> impl Iterator<Item = MemoryOwner> {
-        self.encryption.iter().flat_map(|told| told.memory.owners())
+        self.access.encryption = encryption;
     }
 
     /// How that stands. The first shard tells it for all of them.
     pub(super) fn encryption_counters(&self) -> impl Iterator<Item = Counter> {
-        let told = self.encryption.iter().filter(|_| self.identity.shard == ShardId(0));
+        let told = self.access.encryption.iter().filter(|_| self.state.identity.shard == ShardId(0));
         let counters = told.flat_map(|EncryptionTold { certificate, handshakes, .. }| {
             [
                 ("certificate_days_left", certificate.days_left()),
@@ -49,5 +45,12 @@ impl ShardHost {
             ]
         });
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+    }
+}
+
+impl AccessControl {
+    /// What encryption takes of its memory.
+    pub(super) fn encryption_memory(&self) -> impl Iterator<Item = MemoryOwner> {
+        self.encryption.iter().flat_map(|told| told.memory.owners())
     }
 }

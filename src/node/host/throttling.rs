@@ -18,6 +18,7 @@ use super::ShardHost;
 use super::mail::Mail;
 use super::post::{Letter, Post};
 use super::requester::Requester;
+use crate::host::components::{Clients, ShardState};
 
 /// Longest that a new connection waits for the quota of its address; otherwise it is closed, as with Kafka.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(1);
@@ -89,25 +90,15 @@ impl Throttling {
 }
 
 impl ShardHost {
-    /// Whether anybody has a quota: without, nothing is counted.
-    pub(crate) fn has_quotas(&self) -> bool {
-        !self.catalog.quotas().is_empty()
-    }
-
-    /// The client of a connection calls itself so.
-    pub(crate) fn name_client(&mut self, id: ConnectionId, name: &str) {
-        self.connections.entry(id).and_modify(|connection| connection.standing.name_client(name));
-    }
-
     /// The quota that holds for a connection, if one does. The node has none for what it does by itself.
     pub(crate) fn account(&mut self, id: ConnectionId, key: Key) -> Option<Account> {
-        if !self.has_quotas() {
+        if !self.state.has_quotas() {
             return None;
         }
         let connection =
-            self.connections.get_mut(&id).filter(|connection| !connection.client().is_node_itself)?;
+            self.clients.connections.get_mut(&id).filter(|connection| !connection.client().is_node_itself)?;
         let user = connection.client().user.clone();
-        connection.standing.account(self.catalog.quotas(), self.identity.seed, user.as_ref(), key)
+        connection.standing.account(self.state.catalog.quotas(), self.state.identity.seed, user.as_ref(), key)
     }
 
     /// Counts what a connection has taken, and gives how long those have to wait who share its quota.
@@ -118,7 +109,7 @@ impl ShardHost {
 
     /// A produce request of so many bytes is taken.
     pub(crate) fn charge_produced(&mut self, now: Mono, id: ConnectionId, bytes: usize) {
-        if self.has_quotas() {
+        if self.state.has_quotas() {
             let wait = self.charge(now, id, Key::Produce, bytes);
             self.mute(now, id, wait);
         }
@@ -127,7 +118,7 @@ impl ShardHost {
     /// How many bytes of records a fetch may be given: what its quota gives in a second. None if it has to wait; then it is muted.
     pub(crate) fn admit_fetch(&mut self, now: Mono, id: ConnectionId) -> Option<usize> {
         let Some(account) = self.account(id, Key::Consume) else { return Some(usize::MAX) };
-        let standing = &mut self.connections.get_mut(&id)?.standing;
+        let standing = &mut self.clients.connections.get_mut(&id)?.standing;
         let wait = self.throttling.meters.wait(now, account);
         standing.is_due_records = !standing.is_due_records && !wait.is_zero();
         if standing.is_due_records {
@@ -144,14 +135,18 @@ impl ShardHost {
 
     /// Counts a new connection for its address. Gives how long it has to wait; none if it is one too many, and to be closed.
     pub(crate) fn admit_connection(&mut self, now: Mono, from: &Requester) -> Option<Duration> {
-        let Some(address) = from.address().filter(|_| self.has_quotas()) else { return Some(Duration::ZERO) };
+        let Some(address) = from.address().filter(|_| self.state.has_quotas()) else {
+            return Some(Duration::ZERO);
+        };
         // The gateway comes that way, for everybody.
         if from.listener == Listener::Native && from.is_of_this_host() {
             return Some(Duration::ZERO);
         }
-        let Some(quota) = self.catalog.quotas().of_address(address) else { return Some(Duration::ZERO) };
+        let Some(quota) = self.state.catalog.quotas().of_address(address) else {
+            return Some(Duration::ZERO);
+        };
         let account =
-            Account::new(self.identity.seed, Key::Connections, quota, ["", "", &address.to_string()]);
+            Account::new(self.state.identity.seed, Key::Connections, quota, ["", "", &address.to_string()]);
         if self.throttling.meters.owed(now, account) + account.cost(1) > account.burst() + ADMITTED_WITHIN {
             self.throttling.note_refused();
             return None;
@@ -161,7 +156,7 @@ impl ShardHost {
 
     /// A connection is not read for so long, which may be no time at all.
     pub(crate) fn mute(&mut self, now: Mono, id: ConnectionId, wait: Duration) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.standing.wait = wait;
         if !wait.is_zero() {
             self.throttling.throttled += 1;
@@ -172,21 +167,23 @@ impl ShardHost {
 
     /// A connection is not read until then at least.
     pub(crate) fn mute_until(&mut self, id: ConnectionId, until: Mono) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let (throttling, muted_until) = (&mut self.throttling, &mut connection.standing.muted_until);
         let until = muted_until.map_or(until, |before| before.max(until));
         throttling.forget(id, muted_until.replace(until));
         if throttling.muted.is_empty() {
-            throttling.edition = self.catalog.quotas().edition();
+            throttling.edition = self.state.catalog.quotas().edition();
         }
         throttling.muted.insert((until, id));
     }
 
     /// What a Kafka client is told of its wait for a quota, never 0 where there is one; or of what is left of that for a hot partition.
     pub(crate) fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
-        let may_wait = self.has_quotas() || self.hot.is_pushing_back();
-        let Some(connection) = may_wait.then(|| self.connections.get(&id)).flatten() else { return 0 };
-        let for_quota = if self.has_quotas() { connection.standing.wait } else { Duration::ZERO };
+        let may_wait = self.state.has_quotas() || self.hot.is_pushing_back();
+        let Some(connection) = may_wait.then(|| self.clients.connections.get(&id)).flatten() else {
+            return 0;
+        };
+        let for_quota = if self.state.has_quotas() { connection.standing.wait } else { Duration::ZERO };
         let muted_until = connection.standing.muted_until.filter(|_| self.hot.is_pushing_back());
         let left = muted_until.map_or(Duration::ZERO, |until| until.since(self.stages.event_began()));
         i32::try_from(for_quota.as_nanos().div_ceil(1_000_000).max(left.as_millis())).unwrap_or(i32::MAX)
@@ -195,11 +192,14 @@ impl ShardHost {
     /// Connections are read again whose time is over; all of them when quotas have changed, which theirs may have.
     pub(crate) fn unmute(&mut self, now: Mono) {
         while let Some(&(until, id)) = self.throttling.muted.first()
-            && (until <= now || self.throttling.edition != self.catalog.quotas().edition())
+            && (until <= now || self.throttling.edition != self.state.catalog.quotas().edition())
         {
             self.throttling.muted.pop_first();
-            self.connections.entry(id).and_modify(|connection| connection.standing.muted_until = None);
-            self.resumed.push(id);
+            self.clients
+                .connections
+                .entry(id)
+                .and_modify(|connection| connection.standing.muted_until = None);
+            self.clients.resumed.push(id);
         }
     }
 
@@ -207,9 +207,9 @@ impl ShardHost {
     pub(crate) fn poll_quota_post(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Throttling { meters, post, .. } = &mut self.throttling;
         if meters.deadline().is_some() && post.is_empty() {
-            let shards = if self.life.is_serving() { self.identity.shards } else { 0 };
+            let shards = if self.life.is_serving() { self.state.identity.shards } else { 0 };
             for used in meters.poll_untold(now) {
-                let others = (0..shards).map(ShardId).filter(|&to| to != self.identity.shard);
+                let others = (0..shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
                 others.for_each(|to| post.push(to, used));
             }
         }
@@ -218,5 +218,19 @@ impl ShardHost {
                 effects.push(Effect::Mail { to, mail: Mail::Quotas { letter } });
             }
         }
+    }
+}
+
+impl ShardState {
+    /// Whether anybody has a quota: without, nothing is counted.
+    pub(crate) fn has_quotas(&self) -> bool {
+        !self.catalog.quotas().is_empty()
+    }
+}
+
+impl Clients {
+    /// The client of a connection calls itself so.
+    pub(crate) fn name_client(&mut self, id: ConnectionId, name: &str) {
+        self.connections.entry(id).and_modify(|connection| connection.standing.name_client(name));
     }
 }

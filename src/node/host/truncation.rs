@@ -26,12 +26,12 @@ impl ShardHost {
         offset: Offset,
         effects: &mut Effects<Mail>,
     ) -> Result<Option<Offset>, Reason> {
-        if let Some(end) = self.store.cut_at(partition, offset)? {
-            self.store.truncate(partition, end, None, effects)?;
+        if let Some(end) = self.state.store.cut_at(partition, offset)? {
+            self.state.store.truncate(partition, end, None, effects)?;
             return Ok(Some(end));
         }
         let number = self.requests.insert(Waiting::Truncation { partition });
-        if let Err(code) = self.store.find_batch(ticket(number, 0), partition, offset, effects) {
+        if let Err(code) = self.state.store.find_batch(ticket(number, 0), partition, offset, effects) {
             self.requests.remove(number);
             return Err(code);
         }
@@ -40,7 +40,7 @@ impl ShardHost {
 
     /// The next truncation that took a while and has ended.
     pub fn poll_truncated(&mut self) -> Option<Truncated> {
-        self.truncated.pop_front()
+        self.state.truncated.pop_front()
     }
 
     /// The batch was found, or not.
@@ -54,13 +54,13 @@ impl ShardHost {
         let result = match result {
             Ok(Found::Batch(Some(base))) => {
                 let log_start =
-                    self.store.partition(partition).map_or(base, |partition| partition.log_start());
+                    self.state.store.partition(partition).map_or(base, |partition| partition.log_start());
                 let end = base.max(log_start);
-                self.store.truncate(partition, end, None, effects).map(|()| end)
+                self.state.store.truncate(partition, end, None, effects).map(|()| end)
             }
             Ok(_) => Err(Reason::OffsetOutOfRange),
             Err(code) => Err(code),
         };
-        self.truncated.push_back((partition, result));
+        self.state.truncated.push_back((partition, result));
     }
 }

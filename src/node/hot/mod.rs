@@ -10,7 +10,7 @@ use ringmain_wire::work::{BATCH_WORK, work_of};
 
 mod bulk;
 mod control;
-mod host;
+pub(crate) mod host;
 pub(crate) mod keys;
 mod loads;
 mod pacing;

@@ -369,7 +369,7 @@ fn greet(node: &mut TestNode, shard: usize) -> ConnectionId {
 /// A request for the partition of `topic` that the first shard owns.
 fn produce(node: &TestNode, topic: TopicId, value_bytes: usize) -> Vec<u8> {
     let is_on_first =
-        |index: &PartitionIndex| node.shard(0).owner(PartitionId::new(topic, *index)) == ShardId(0);
+        |index: &PartitionIndex| node.shard(0).state.owner(PartitionId::new(topic, *index)) == ShardId(0);
     let partition = (0..2).map(PartitionIndex).find(is_on_first).unwrap();
     let mut builder = BatchBuilder::new(Codec::None);
     builder.append(node.now.wall, Some(b"sale-item-123"), Some(&vec![7; value_bytes]), &[]);
@@ -480,7 +480,7 @@ fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) 
             assert_eq!(acknowledged(&mut node, other), 1);
         }
     }
-    let (now, before, mut effects) = (node.now, node.shard(0).store.counters().batches, Vec::new());
+    let (now, before, mut effects) = (node.now, node.shard(0).state.store.counters().batches, Vec::new());
     for (connection, bytes) in [(loader, &order.repeat(200)), (other, &trickle)] {
         node.shard_mut(shard).handle(
             now,
@@ -493,7 +493,7 @@ fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) 
         let Effect::Mail { mail, .. } = effect else { panic!("{effect:?}") };
         node.shard_mut(0).handle(now, Event::Mail { from: ShardId(1), mail }, &mut Vec::new());
     }
-    let appended = node.shard(0).store.counters().batches - before;
+    let appended = node.shard(0).state.store.counters().batches - before;
     node.send_at_once([]);
     assert_eq!(
         [loader, other].map(|connection| acknowledged(&mut node, connection)),

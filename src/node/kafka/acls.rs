@@ -22,8 +22,11 @@ use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
 use super::long_lists::LongList;
+use super::long_lists::respond_with_list;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
@@ -56,102 +59,106 @@ pub(super) struct Creating(Vec<Option<Refused>>);
 #[derive(Debug)]
 pub(super) struct Deleting(Vec<Result<Vec<Acl>, Refused>>);
 
-impl ShardHost {
-    pub(super) fn kafka_describe_acls(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeAclsRequest<'_> = asked.decode()?;
-        let filter = DeleteAclsFilter {
-            resource_type_filter: request.resource_type_filter,
-            resource_name_filter: request.resource_name_filter,
-            pattern_type_filter: request.pattern_type_filter,
-            principal_filter: request.principal_filter,
-            host_filter: request.host_filter,
-            operation: request.operation,
-            permission_type: request.permission_type,
-        };
-        let filter = if self.judge().is_without_logins() {
-            Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
-        } else {
-            read_filter(&filter)
-        };
-        Ok(match filter {
-            Ok(filter) => self.respond_with_list(asked, Told::new(filter)),
-            Err(Refused { code, message }) => {
-                let error_message = Some(message.into());
-                self.respond(
-                    asked,
-                    &DescribeAclsResponse { error_code: code, error_message, ..Default::default() },
-                )
-            }
-        })
-    }
-
-    pub(super) fn kafka_create_acls(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: CreateAclsRequest<'_> = asked.decode()?;
-        let is_off = self.judge().is_without_logins();
-        let read = |creation| if is_off { Err(no_security()) } else { read_creation(creation) };
-        let (mut creating, mut add) = (Vec::new(), Vec::new());
-        for wanted in request.creations.iter().map(read) {
-            match wanted {
-                Ok(acl) => {
-                    add.push(acl);
-                    creating.push(None);
-                }
-                Err(refused) => creating.push(Some(refused)),
-            }
+pub(super) fn kafka_describe_acls(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeAclsRequest<'_> = asked.decode()?;
+    let filter = DeleteAclsFilter {
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter,
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter,
+        host_filter: request.host_filter,
+        operation: request.operation,
+        permission_type: request.permission_type,
+    };
+    let filter = if host.judge().is_without_logins() {
+        Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
+    } else {
+        read_filter(&filter)
+    };
+    Ok(match filter {
+        Ok(filter) => respond_with_list(host, asked, Told::new(filter)),
+        Err(Refused { code, message }) => {
+            let error_message = Some(message.into());
+            respond(
+                &mut host.clients,
+                asked,
+                &DescribeAclsResponse { error_code: code, error_message, ..Default::default() },
+            )
         }
-        let commands = add.chunks(CHANGED_MAX);
-        let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
-        let commands = commands.map(Command::AlterAcls).collect();
-        let form = asked.keep(Kept::CreateAcls(Creating(creating)));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
-    }
+    })
+}
 
-    pub(super) fn kafka_delete_acls(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DeleteAclsRequest<'_> = asked.decode()?;
-        let is_off = self.judge().is_without_logins();
-        let a_look = self.catalog.permissions().count();
-        let mut left = Left { looks: LOOKS_MAX, a_look, deletions: DELETED_MAX };
-        let find = |filter| if is_off { Err(no_security()) } else { self.acls_to_delete(filter, &mut left) };
-        let deleting = Deleting(request.filters.iter().map(find).collect());
-        // Several filters may mean the same one.
-        let remove: BTreeSet<&Acl> = deleting.0.iter().flatten().flatten().collect();
-        let remove: Vec<Acl> = remove.into_iter().cloned().collect();
-        let commands = remove.chunks(CHANGED_MAX);
-        let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
-        let commands = commands.map(Command::AlterAcls).collect();
-        let form = asked.keep(Kept::DeleteAcls(deleting));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+pub(super) fn kafka_create_acls(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: CreateAclsRequest<'_> = asked.decode()?;
+    let is_off = host.judge().is_without_logins();
+    let read = |creation| if is_off { Err(no_security()) } else { read_creation(creation) };
+    let (mut creating, mut add) = (Vec::new(), Vec::new());
+    for wanted in request.creations.iter().map(read) {
+        match wanted {
+            Ok(acl) => {
+                add.push(acl);
+                creating.push(None);
+            }
+            Err(refused) => creating.push(Some(refused)),
+        }
     }
+    let commands = add.chunks(CHANGED_MAX);
+    let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
+    let commands = commands.map(Command::AlterAcls).collect();
+    let form = asked.keep(Kept::CreateAcls(Creating(creating)));
+    Ok(host.ask_controller(asked.from, form, commands, effects))
+}
 
-    fn acls_to_delete(&self, filter: &DeleteAclsFilter<'_>, left: &mut Left) -> Result<Vec<Acl>, Refused> {
-        let filter = read_filter(filter)?;
-        let permissions = self.catalog.permissions();
-        let found: Vec<Acl> = if let Some(acl) = filter.exact() {
-            Some(acl).filter(|acl| permissions.has(acl)).into_iter().collect()
-        } else {
-            left.looks = left.looks.checked_sub(left.a_look).ok_or_else(|| {
-                Refused::new(KafkaError::InvalidRequest, "Too many filters in a single request.")
-            })?;
-            permissions.iter().filter(|acl| filter.matches(acl)).take(left.deletions + 1).cloned().collect()
-        };
-        left.deletions = left.deletions.checked_sub(found.len()).ok_or_else(|| {
-            let message = format!("Cannot remove more than {DELETED_MAX} acls in a single delete operation.");
-            Refused::new(KafkaError::InvalidRequest, message)
+pub(super) fn kafka_delete_acls(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DeleteAclsRequest<'_> = asked.decode()?;
+    let is_off = host.judge().is_without_logins();
+    let a_look = host.state.catalog.permissions().count();
+    let mut left = Left { looks: LOOKS_MAX, a_look, deletions: DELETED_MAX };
+    let find =
+        |filter| if is_off { Err(no_security()) } else { acls_to_delete(&host.state, filter, &mut left) };
+    let deleting = Deleting(request.filters.iter().map(find).collect());
+    // Several filters may mean the same one.
+    let remove: BTreeSet<&Acl> = deleting.0.iter().flatten().flatten().collect();
+    let remove: Vec<Acl> = remove.into_iter().cloned().collect();
+    let commands = remove.chunks(CHANGED_MAX);
+    let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
+    let commands = commands.map(Command::AlterAcls).collect();
+    let form = asked.keep(Kept::DeleteAcls(deleting));
+    Ok(host.ask_controller(asked.from, form, commands, effects))
+}
+
+fn acls_to_delete(
+    state: &ShardState,
+    filter: &DeleteAclsFilter<'_>,
+    left: &mut Left,
+) -> Result<Vec<Acl>, Refused> {
+    let filter = read_filter(filter)?;
+    let permissions = state.catalog.permissions();
+    let found: Vec<Acl> = if let Some(acl) = filter.exact() {
+        Some(acl).filter(|acl| permissions.has(acl)).into_iter().collect()
+    } else {
+        left.looks = left.looks.checked_sub(left.a_look).ok_or_else(|| {
+            Refused::new(KafkaError::InvalidRequest, "Too many filters in a single request.")
         })?;
-        Ok(found)
-    }
+        permissions.iter().filter(|acl| filter.matches(acl)).take(left.deletions + 1).cloned().collect()
+    };
+    left.deletions = left.deletions.checked_sub(found.len()).ok_or_else(|| {
+        let message = format!("Cannot remove more than {DELETED_MAX} acls in a single delete operation.");
+        Refused::new(KafkaError::InvalidRequest, message)
+    })?;
+    Ok(found)
 }
 
 /// What the filters of one request may still take.
@@ -171,7 +178,7 @@ pub(super) fn refuse_creations(host: &mut ShardHost, asked: &Asked<'_>) -> Resul
     let request: CreateAclsRequest<'_> = asked.decode()?;
     let refused = request.creations.iter().map(|_| Some(Refused::denied(Kind::Cluster)));
     let creating = Creating(refused.collect());
-    Ok(host.respond(asked, &creating.response(&[])))
+    Ok(respond(&mut host.clients, asked, &creating.response(&[])))
 }
 
 /// The same where it wants to delete some.
@@ -179,7 +186,7 @@ pub(super) fn refuse_deletions(host: &mut ShardHost, asked: &Asked<'_>) -> Resul
     let request: DeleteAclsRequest<'_> = asked.decode()?;
     let refused = request.filters.iter().map(|_| Err(Refused::denied(Kind::Cluster)));
     let deleting = Deleting(refused.collect());
-    Ok(host.respond(asked, &deleting.response(&[])))
+    Ok(respond(&mut host.clients, asked, &deleting.response(&[])))
 }
 
 impl Creating {
@@ -359,7 +366,7 @@ impl Told {
     }
 
     fn look_on(&mut self, host: &ShardHost) {
-        let next = host.catalog.permissions().after(self.last.as_ref()).take(LOOKED_AT_ONCE);
+        let next = host.state.catalog.permissions().after(self.last.as_ref()).take(LOOKED_AT_ONCE);
         let next: Vec<&Acl> = next.collect();
         for acl in next.iter().filter(|acl| self.filter.matches(acl)) {
             let thing = (acl.kind, acl.name.clone(), acl.is_prefix);

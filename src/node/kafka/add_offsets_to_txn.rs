@@ -5,6 +5,10 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::form::Kept;
+use super::groups::refuse_group;
+use super::respond;
+use super::transactions::kafka_ask_transaction;
+use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -12,24 +16,26 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Reach;
 
-impl ShardHost {
-    pub(super) fn kafka_add_offsets_to_txn(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let AddOffsetsToTxnRequest { transactional_id: id, producer_id, producer_epoch, group_id } =
-            asked.decode()?;
-        let denied = if self.may_transact(asked, id) {
-            self.refuse_group(asked, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
-        } else {
-            Some(ID_DENIED)
-        };
-        if let Some(error_code) = denied {
-            return Ok(self.respond(asked, &AddOffsetsToTxnResponse { error_code, ..Default::default() }));
-        }
-        let question =
-            self.address_group(Reach::Node, (id, incarnation(producer_id, producer_epoch)), group_id, false);
-        Ok(self.kafka_ask_transaction(asked, Kept::AddOffsets, question))
+pub(super) fn kafka_add_offsets_to_txn(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let AddOffsetsToTxnRequest { transactional_id: id, producer_id, producer_epoch, group_id } =
+        asked.decode()?;
+    let denied = if may_transact(host, asked, id) {
+        refuse_group(host, asked, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+    } else {
+        Some(ID_DENIED)
+    };
+    if let Some(error_code) = denied {
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &AddOffsetsToTxnResponse { error_code, ..Default::default() },
+        ));
     }
+    let question =
+        host.address_group(Reach::Node, (id, incarnation(producer_id, producer_epoch)), group_id, false);
+    Ok(kafka_ask_transaction(host, asked, Kept::AddOffsets, question))
 }

@@ -10,7 +10,11 @@ use ringmain_wire::native::transactions::TransactionTopic;
 use ringmain_wire::peer::TransactionWish as Wish;
 
 use super::form::Kept;
+use super::respond;
+use super::topics::asked_topic;
 use super::topics::{PartRefused, Topic, Topics};
+use super::transactions::kafka_ask_transaction;
+use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -18,47 +22,44 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Reach;
 
-impl ShardHost {
-    pub(super) fn kafka_add_partitions_to_txn(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
-        let (id, named) = (request.v3_and_below_transactional_id, request.v3_and_below_topics.into_iter());
-        if !self.may_transact(asked, id) {
-            let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
-            return Ok(self.respond(asked, &topics.added(ID_DENIED)));
-        }
-        let mut topics =
-            Topics::new(named.map(|topic| self.asked_topic(asked, topic.name, topic.partitions)));
-        let all: Vec<_> = topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
-            .collect();
-        for (place, &partition) in all.iter().enumerate() {
-            match self.catalog.topic_of(partition) {
-                Some(topic) if topic.is_internal() => topics.refuse(place, KafkaError::InvalidTopic),
-                Some(_) => {}
-                None => topics.refuse(place, KafkaError::UnknownTopicOrPartition),
-            }
-        }
-        if all.is_empty() || (0..all.len()).any(|place| topics.is_refused(place)) {
-            return Ok(self.respond(asked, &topics.added(KafkaError::OperationNotAttempted)));
-        }
-        let enrolled = |topic: &Topic| TransactionTopic {
-            name: topic.name.clone(),
-            id: topic.id,
-            partitions: topic.partitions.iter().map(|&index| topic.partition(index).index).collect(),
-        };
-        let wish = Wish::Enrol {
-            holder: incarnation(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
-            topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
-            only_checks: false,
-        };
-        let question = self.address(Reach::Node, id, wish);
-        Ok(self.kafka_ask_transaction(asked, Kept::AddPartitions(topics), question))
+pub(super) fn kafka_add_partitions_to_txn(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
+    let (id, named) = (request.v3_and_below_transactional_id, request.v3_and_below_topics.into_iter());
+    if !may_transact(host, asked, id) {
+        let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
+        return Ok(respond(&mut host.clients, asked, &topics.added(ID_DENIED)));
     }
+    let mut topics = Topics::new(named.map(|topic| asked_topic(host, asked, topic.name, topic.partitions)));
+    let all: Vec<_> = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
+        .collect();
+    for (place, &partition) in all.iter().enumerate() {
+        match host.state.catalog.topic_of(partition) {
+            Some(topic) if topic.is_internal() => topics.refuse(place, KafkaError::InvalidTopic),
+            Some(_) => {}
+            None => topics.refuse(place, KafkaError::UnknownTopicOrPartition),
+        }
+    }
+    if all.is_empty() || (0..all.len()).any(|place| topics.is_refused(place)) {
+        return Ok(respond(&mut host.clients, asked, &topics.added(KafkaError::OperationNotAttempted)));
+    }
+    let enrolled = |topic: &Topic| TransactionTopic {
+        name: topic.name.clone(),
+        id: topic.id,
+        partitions: topic.partitions.iter().map(|&index| topic.partition(index).index).collect(),
+    };
+    let wish = Wish::Enrol {
+        holder: incarnation(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
+        topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
+        only_checks: false,
+    };
+    let question = host.address(Reach::Node, id, wish);
+    Ok(kafka_ask_transaction(host, asked, Kept::AddPartitions(topics), question))
 }
 
 impl Topics {

@@ -13,6 +13,7 @@ use ringmain_wire::kafka::alter_client_quotas::{
 
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -26,37 +27,33 @@ pub(super) struct Changing(Vec<(Vec<AlteredEntity<'static>>, Option<Refused>)>);
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;
     let refused = request.entries.iter().map(|entry| (named(entry), Some(Refused::denied(Kind::Cluster))));
-    Ok(host.respond(asked, &Changing(refused.collect()).response(Vec::new())))
+    Ok(respond(&mut host.clients, asked, &Changing(refused.collect()).response(Vec::new())))
 }
 
-impl ShardHost {
-    pub(super) fn kafka_alter_quotas(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: AlterClientQuotasRequest<'_> = asked.decode()?;
-        let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), BTreeSet::new());
-        for entry in &request.entries {
-            let refused = match wanted(entry) {
-                Ok(alter) if !seen.insert(alter.owner()) => {
-                    Some(format!("Ignoring duplicate entity {}", alter.entity))
-                }
-                Ok(_) if request.validate_only => None,
-                Ok(alter) => {
-                    commands.push_back(Command::AlterQuota(alter));
-                    None
-                }
-                Err(problem) => Some(problem),
-            };
-            changing.push((
-                named(entry),
-                refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem)),
-            ));
-        }
-        let form = asked.keep(Kept::AlterQuotas(Changing(changing)));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+pub(super) fn kafka_alter_quotas(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: AlterClientQuotasRequest<'_> = asked.decode()?;
+    let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), BTreeSet::new());
+    for entry in &request.entries {
+        let refused = match wanted(entry) {
+            Ok(alter) if !seen.insert(alter.owner()) => {
+                Some(format!("Ignoring duplicate entity {}", alter.entity))
+            }
+            Ok(_) if request.validate_only => None,
+            Ok(alter) => {
+                commands.push_back(Command::AlterQuota(alter));
+                None
+            }
+            Err(problem) => Some(problem),
+        };
+        changing
+            .push((named(entry), refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem))));
     }
+    let form = asked.keep(Kept::AlterQuotas(Changing(changing)));
+    Ok(host.ask_controller(asked.from, form, commands, effects))
 }
 
 impl Changing {

@@ -5,28 +5,28 @@ use ringmain_metadata::controller::Decision;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::alter_configs::{AlterConfigsRequest, AlterConfigsResource, AlterConfigsResponse};
 
+use super::errors::unless_known_elsewhere;
 use super::form::Kept;
+use super::needs::is_permitted;
 use super::settings_changed::{Change, Changing, Wanted};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_alter_configs(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: AlterConfigsRequest<'_> = asked.decode()?;
-        let wanted = request.resources.iter().map(wanted);
-        let may = |resource: Resource<'_>| self.is_permitted(asked, resource);
-        let changing = Changing::of(&self.catalog, wanted, may, request.validate_only)
-            .refused_as(|refused| self.unless_known_elsewhere(refused));
-        let commands = changing.commands();
-        let form = asked.keep(Kept::AlterConfigs(changing));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
-    }
+pub(super) fn kafka_alter_configs(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: AlterConfigsRequest<'_> = asked.decode()?;
+    let wanted = request.resources.iter().map(wanted);
+    let may = |resource: Resource<'_>| is_permitted(host, asked, resource);
+    let changing = Changing::of(&host.state.catalog, wanted, may, request.validate_only)
+        .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
+    let commands = changing.commands();
+    let form = asked.keep(Kept::AlterConfigs(changing));
+    Ok(host.ask_controller(asked.from, form, commands, effects))
 }
 
 fn wanted<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {

@@ -16,8 +16,10 @@ use ringmain_wire::kafka::alter_partition_reassignments::{
 
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
@@ -30,82 +32,88 @@ pub(super) struct Reassigning {
 
 type Judged = (i32, Option<Refused>);
 
-impl ShardHost {
-    pub(super) fn kafka_alter_partition_reassignments(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: AlterPartitionReassignmentsRequest<'_> = asked.decode()?;
-        if self.may_lack_topics() {
-            let error_code = KafkaError::NotController;
-            return Ok(self
-                .respond(asked, &AlterPartitionReassignmentsResponse { error_code, ..Default::default() }));
-        }
-        let (allows_factor_change, mut moves) = (request.allow_replication_factor_change, Vec::new());
-        let mut topics = Vec::new();
-        for topic in &request.topics {
-            let judged = topic.partitions.iter().map(|partition| {
-                let wanted = self.move_wanted(topic.name, partition, allows_factor_change);
-                (partition.partition_index, wanted.map(|wanted| moves.push(wanted)).err())
-            });
-            topics.push((topic.name.to_owned(), judged.collect()));
-        }
-        let command = |moves: &[Move]| {
-            Command::Layout(LayoutChange::Move { moves: moves.to_vec(), throttle: None, is_planned: false })
-        };
-        let commands = moves.chunks(MOVES_MAX).map(command).collect();
-        let form = asked.keep(Kept::Reassign(Reassigning { allows_factor_change, topics }));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+pub(super) fn kafka_alter_partition_reassignments(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: AlterPartitionReassignmentsRequest<'_> = asked.decode()?;
+    if host.state.may_lack_topics() {
+        let error_code = KafkaError::NotController;
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &AlterPartitionReassignmentsResponse { error_code, ..Default::default() },
+        ));
     }
+    let (allows_factor_change, mut moves) = (request.allow_replication_factor_change, Vec::new());
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let judged = topic.partitions.iter().map(|partition| {
+            let wanted = move_wanted(&host.state, topic.name, partition, allows_factor_change);
+            (partition.partition_index, wanted.map(|wanted| moves.push(wanted)).err())
+        });
+        topics.push((topic.name.to_owned(), judged.collect()));
+    }
+    let command = |moves: &[Move]| {
+        Command::Layout(LayoutChange::Move { moves: moves.to_vec(), throttle: None, is_planned: false })
+    };
+    let commands = moves.chunks(MOVES_MAX).map(command).collect();
+    let form = asked.keep(Kept::Reassign(Reassigning { allows_factor_change, topics }));
+    Ok(host.ask_controller(asked.from, form, commands, effects))
+}
 
-    fn move_wanted(
-        &self,
-        name: &str,
-        wanted: &ReassignablePartition,
-        allows_factor_change: bool,
-    ) -> Result<Move, Refused> {
-        let unknown = || {
-            Refused::new(
-                KafkaError::UnknownTopicOrPartition,
-                "This server does not host this topic-partition.",
-            )
-        };
-        let topic = self.catalog.by_name(name).ok_or_else(unknown)?;
-        let partition = PartitionId::new(topic.id, PartitionIndex(wanted.partition_index.cast_unsigned()));
-        self.catalog.topic_of(partition).ok_or_else(unknown)?;
-        let Some(brokers) = &wanted.replicas else {
-            if !self.catalog.layout().moving().contains(&partition) {
-                return Err(Refused::new(
-                    KafkaError::NoReassignmentInProgress,
-                    "No partition reassignment is in progress.",
-                ));
-            }
-            return Ok(Move { partition, nodes: None });
-        };
-        let nodes: Vec<NodeId> = brokers.iter().map(|broker| NodeId(broker.cast_unsigned())).collect();
-        if self.is_all_here(&nodes) {
-            return Ok(Move { partition, nodes: None });
+fn move_wanted(
+    state: &ShardState,
+    name: &str,
+    wanted: &ReassignablePartition,
+    allows_factor_change: bool,
+) -> Result<Move, Refused> {
+    let unknown = || {
+        Refused::new(KafkaError::UnknownTopicOrPartition, "This server does not host this topic-partition.")
+    };
+    let topic = state.catalog.by_name(name).ok_or_else(unknown)?;
+    let partition = PartitionId::new(topic.id, PartitionIndex(wanted.partition_index.cast_unsigned()));
+    state.catalog.topic_of(partition).ok_or_else(unknown)?;
+    let Some(brokers) = &wanted.replicas else {
+        if !state.catalog.layout().moving().contains(&partition) {
+            return Err(Refused::new(
+                KafkaError::NoReassignmentInProgress,
+                "No partition reassignment is in progress.",
+            ));
         }
-        check_move(&self.catalog, partition, &nodes).map_err(|problem| {
-            let broker = |node: NodeId| node.get().cast_signed();
-            let message = match problem {
-                Unmovable::Nowhere => "The manual partition assignment includes an empty replica list.".to_owned(),
-                Unmovable::Twice(node) => format!("The manual partition assignment includes the broker {} more than once.", broker(node)),
-                Unmovable::NoMember(node) => {
-                    format!("The manual partition assignment includes broker {}, but no such broker is registered.", broker(node))
-                }
-                problem => format!("The partition is not moved: {}.", problem.words()),
-            };
-            Refused::new(KafkaError::InvalidReplicaAssignment, message)
-        })?;
-        let before = self.catalog.target(partition).len();
-        if !allows_factor_change && before != nodes.len() {
-            let message = format!("The replication factor is changed from {before} to {}", nodes.len());
-            return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
-        }
-        Ok(Move { partition, nodes: Some(nodes) })
+        return Ok(Move { partition, nodes: None });
+    };
+    let nodes: Vec<NodeId> = brokers.iter().map(|broker| NodeId(broker.cast_unsigned())).collect();
+    if state.is_all_here(&nodes) {
+        return Ok(Move { partition, nodes: None });
     }
+    check_move(&state.catalog, partition, &nodes).map_err(|problem| {
+        let broker = |node: NodeId| node.get().cast_signed();
+        let message = match problem {
+            Unmovable::Nowhere => {
+                "The manual partition assignment includes an empty replica list.".to_owned()
+            }
+            Unmovable::Twice(node) => format!(
+                "The manual partition assignment includes the broker {} more than once.",
+                broker(node)
+            ),
+            Unmovable::NoMember(node) => {
+                format!(
+                    "The manual partition assignment includes broker {}, but no such broker is registered.",
+                    broker(node)
+                )
+            }
+            problem => format!("The partition is not moved: {}.", problem.words()),
+        };
+        Refused::new(KafkaError::InvalidReplicaAssignment, message)
+    })?;
+    let before = state.catalog.target(partition).len();
+    if !allows_factor_change && before != nodes.len() {
+        let message = format!("The replication factor is changed from {before} to {}", nodes.len());
+        return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
+    }
+    Ok(Move { partition, nodes: Some(nodes) })
 }
 
 impl Reassigning {

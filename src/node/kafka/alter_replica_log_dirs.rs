@@ -8,6 +8,7 @@ use ringmain_wire::kafka::alter_replica_log_dirs::{
     AlterReplicaLogDirsResponse,
 };
 
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -16,34 +17,39 @@ use crate::host::mail::Mail;
 /// Who may not do that hears so of each partition.
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
-    Ok(host.respond(asked, &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed)))
+    Ok(respond(
+        &mut host.clients,
+        asked,
+        &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed),
+    ))
 }
 
-impl ShardHost {
-    pub(super) fn kafka_alter_replica_log_dirs(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
-        let response = response(&request, |path, topic, index| {
-            let id = self
-                .catalog
-                .by_name(topic)
-                .map(|topic| PartitionId::new(topic.id, PartitionIndex(index.cast_unsigned())));
-            let is_here =
-                |id| self.catalog.topic_of(id).is_some() && self.catalog.has_copy(self.identity.node, id);
-            if path != self.kafka.data_dir {
-                KafkaError::LogDirNotFound
-            } else if id.is_some_and(is_here) {
-                KafkaError::None
-            } else {
-                // The tool asks again: the copy may be about to come.
-                KafkaError::ReplicaNotAvailable
-            }
-        });
-        Ok(self.respond(asked, &response))
-    }
+pub(super) fn kafka_alter_replica_log_dirs(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
+    let response = response(&request, |path, topic, index| {
+        let id = host
+            .state
+            .catalog
+            .by_name(topic)
+            .map(|topic| PartitionId::new(topic.id, PartitionIndex(index.cast_unsigned())));
+        let is_here = |id| {
+            host.state.catalog.topic_of(id).is_some()
+                && host.state.catalog.has_copy(host.state.identity.node, id)
+        };
+        if path != host.kafka.data_dir {
+            KafkaError::LogDirNotFound
+        } else if id.is_some_and(is_here) {
+            KafkaError::None
+        } else {
+            // The tool asks again: the copy may be about to come.
+            KafkaError::ReplicaNotAvailable
+        }
+    });
+    Ok(respond(&mut host.clients, asked, &response))
 }
 
 fn response<'a>(

@@ -8,8 +8,12 @@ use ringmain_wire::kafka::api_versions::{
 use ringmain_wire::kafka::{Api, ErrorCode, Response};
 
 use super::registry::{ROWS, Row};
+use super::respond;
+use super::settings::kafka_cluster_id;
+use super::settings::kafka_node_id;
 use super::{Asked, Closing, end_txn, produce, sasl, txn_offset_commit};
 use crate::host::ShardHost;
+use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
@@ -37,84 +41,87 @@ const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
     (Api::TxnOffsetCommit, txn_offset_commit::VERSION_OF_ENROLLING),
 ];
 
-impl ShardHost {
-    pub(super) fn kafka_api_versions(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ApiVersionsRequest<'_> = asked.decode()?;
-        let error_code = self.check_client(asked.header.version, &request);
-        if error_code != ErrorCode::None {
-            return Ok(self.respond(asked, &ApiVersionsResponse { error_code, ..Default::default() }));
-        }
-        let metadata = SupportedFeatureKey {
-            name: METADATA_VERSION.into(),
-            min_version: METADATA_VERSION_MIN,
-            max_version: METADATA_VERSION_MAX,
-        };
-        let from_0 = [(GROUP_VERSION, GROUPS_ASSIGNED), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
-        let from_0 = from_0.map(|(name, max_version)| SupportedFeatureKey {
-            name: name.into(),
-            min_version: 0,
-            max_version,
-        });
-        // Older clients fail where a feature begins at 0.
-        let from_0 = from_0.into_iter().filter(|_| asked.header.version >= VERSION_OF_FEATURES_FROM_0);
-        let finalized = |name: &'static str, level| FinalizedFeatureKey {
-            name: name.into(),
-            max_version_level: level,
-            min_version_level: level,
-        };
-        // A fenced node may be about to learn that its cluster has logins.
-        let has_logins = self.login_desk.logins.demand != Demand::Off || self.is_fenced();
-        let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
-        // It is switched on when all nodes have it. Clients go by the features with the highest epoch that any node tells.
-        let has_transactions = self.has_transactions();
-        self.connections
-            .entry(asked.from.connection)
-            .and_modify(|it| it.has_older_versions = !has_transactions);
-        let told = |row: &Row| {
-            let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !has_transactions);
-            ApiVersion::told(
-                row.api,
-                &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
-            )
-        };
-        let transactions = has_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
-        let always =
-            [finalized(GROUP_VERSION, GROUPS_ASSIGNED), finalized(METADATA_VERSION, METADATA_VERSION_MAX)];
-        let response = ApiVersionsResponse {
-            api_keys: rows.map(told).collect(),
-            supported_features: [metadata].into_iter().chain(from_0).collect(),
-            finalized_features_epoch: i64::from(has_transactions),
-            finalized_features: always.into_iter().chain(transactions).collect(),
-            ..Default::default()
-        };
-        Ok(self.respond(asked, &response))
+pub(super) fn kafka_api_versions(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ApiVersionsRequest<'_> = asked.decode()?;
+    let error_code = check_client(&host.state, asked.header.version, &request);
+    if error_code != ErrorCode::None {
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &ApiVersionsResponse { error_code, ..Default::default() },
+        ));
     }
+    let metadata = SupportedFeatureKey {
+        name: METADATA_VERSION.into(),
+        min_version: METADATA_VERSION_MIN,
+        max_version: METADATA_VERSION_MAX,
+    };
+    let from_0 = [(GROUP_VERSION, GROUPS_ASSIGNED), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
+    let from_0 = from_0.map(|(name, max_version)| SupportedFeatureKey {
+        name: name.into(),
+        min_version: 0,
+        max_version,
+    });
+    // Older clients fail where a feature begins at 0.
+    let from_0 = from_0.into_iter().filter(|_| asked.header.version >= VERSION_OF_FEATURES_FROM_0);
+    let finalized = |name: &'static str, level| FinalizedFeatureKey {
+        name: name.into(),
+        max_version_level: level,
+        min_version_level: level,
+    };
+    // A fenced node may be about to learn that its cluster has logins.
+    let has_logins = host.access.login_desk.logins.demand != Demand::Off || host.is_fenced();
+    let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
+    // It is switched on when all nodes have it. Clients go by the features with the highest epoch that any node tells.
+    let has_transactions = host.state.has_transactions();
+    host.clients
+        .connections
+        .entry(asked.from.connection)
+        .and_modify(|it| it.has_older_versions = !has_transactions);
+    let told = |row: &Row| {
+        let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !has_transactions);
+        ApiVersion::told(
+            row.api,
+            &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
+        )
+    };
+    let transactions = has_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
+    let always =
+        [finalized(GROUP_VERSION, GROUPS_ASSIGNED), finalized(METADATA_VERSION, METADATA_VERSION_MAX)];
+    let response = ApiVersionsResponse {
+        api_keys: rows.map(told).collect(),
+        supported_features: [metadata].into_iter().chain(from_0).collect(),
+        finalized_features_epoch: i64::from(has_transactions),
+        finalized_features: always.into_iter().chain(transactions).collect(),
+        ..Default::default()
+    };
+    Ok(respond(&mut host.clients, asked, &response))
+}
 
-    /// A version that is not served. Only who asks for versions is told: in the oldest form, which every client reads.
-    pub(super) fn refuse_version(&mut self, asked: &Asked<'_>, row: &Row) -> Result<Flow, Closing> {
-        if row.api != Api::ApiVersions {
-            return Err(Closing::NotServed);
-        }
-        let response = ApiVersionsResponse::unsupported(&row.versions);
-        let bytes = response.encode(asked.header.correlation_id, 0).into_bytes();
-        self.answer_at_once(asked.from.connection, bytes);
-        Ok(Flow::Next)
+/// A version that is not served. Only who asks for versions is told: in the oldest form, which every client reads.
+pub(super) fn refuse_version(clients: &mut Clients, asked: &Asked<'_>, row: &Row) -> Result<Flow, Closing> {
+    if row.api != Api::ApiVersions {
+        return Err(Closing::NotServed);
     }
+    let response = ApiVersionsResponse::unsupported(&row.versions);
+    let bytes = response.encode(asked.header.correlation_id, 0).into_bytes();
+    clients.answer_at_once(asked.from.connection, bytes);
+    Ok(Flow::Next)
+}
 
-    fn check_client(&self, version: i16, request: &ApiVersionsRequest<'_>) -> ErrorCode {
-        let names = [request.client_software_name, request.client_software_version];
-        if version >= 3 && !names.into_iter().all(is_software_name) {
-            return ErrorCode::InvalidRequest;
-        }
-        // A client that has found another cluster or node where this one is now begins anew (KIP-1242).
-        let is_other_cluster = request.cluster_id.is_some_and(|id| id != self.kafka_cluster_id());
-        let is_other_node = request.node_id >= 0 && request.node_id != self.kafka_node_id();
-        if is_other_cluster || is_other_node { ErrorCode::RebootstrapRequired } else { ErrorCode::None }
+fn check_client(state: &ShardState, version: i16, request: &ApiVersionsRequest<'_>) -> ErrorCode {
+    let names = [request.client_software_name, request.client_software_version];
+    if version >= 3 && !names.into_iter().all(is_software_name) {
+        return ErrorCode::InvalidRequest;
     }
+    // A client that has found another cluster or node where this one is now begins anew (KIP-1242).
+    let is_other_cluster = request.cluster_id.is_some_and(|id| id != kafka_cluster_id(state));
+    let is_other_node = request.node_id >= 0 && request.node_id != kafka_node_id(state);
+    if is_other_cluster || is_other_node { ErrorCode::RebootstrapRequired } else { ErrorCode::None }
 }
 
 /// Kafka's rule (KIP-511): letters and digits, with dots and dashes between them.
@@ -173,7 +180,7 @@ mod tests {
     #[test]
     fn who_means_another_cluster_or_node_begins_anew() {
         let mut client = Client::new(1);
-        let cluster_id = client.node.shard(0).kafka_cluster_id();
+        let cluster_id = kafka_cluster_id(&client.node.shard(0).state);
         let mut code = |cluster_id, node_id, client_software_name| {
             let request = ApiVersionsRequest { cluster_id, node_id, client_software_name, ..CLIENT };
             client.ask_shard(0, 5, &request).read::<ApiVersionsResponse<'_>>().error_code

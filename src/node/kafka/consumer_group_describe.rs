@@ -13,23 +13,22 @@ use ringmain_wire::kafka::consumer_group_describe::{
 
 use super::groups::code_of;
 use super::several_groups::Wish;
+use super::several_groups::kafka_ask_about_groups;
 use super::sight::Sight;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_consumer_group_describe(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ConsumerGroupDescribeRequest<'_> = asked.decode()?;
-        let groups = request.group_ids.iter().map(|&group| group.to_owned());
-        let operations = request.include_authorized_operations;
-        self.kafka_ask_about_groups(asked, Wish::DescribeConsumers, operations, groups, effects)
-    }
+pub(super) fn kafka_consumer_group_describe(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ConsumerGroupDescribeRequest<'_> = asked.decode()?;
+    let groups = request.group_ids.iter().map(|&group| group.to_owned());
+    let operations = request.include_authorized_operations;
+    kafka_ask_about_groups(host, asked, Wish::DescribeConsumers, operations, groups, effects)
 }
 
 /// A group as a client may see it: not at all, if its members read a topic that is hidden from the client.

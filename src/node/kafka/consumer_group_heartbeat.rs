@@ -12,6 +12,9 @@ use ringmain_wire::kafka::consumer_group_heartbeat::{
 
 use super::form::Kept;
 use super::groups::code_of;
+use super::groups::kafka_ask_unless;
+use super::groups::refuse_group;
+use super::needs::is_topic_permitted;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -21,51 +24,47 @@ use crate::host::mail::Mail;
 /// From here on members choose their own ids.
 const VERSION_OF_OWN_IDS: i16 = 1;
 
-impl ShardHost {
-    pub(super) fn kafka_consumer_group_heartbeat(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ConsumerGroupHeartbeatRequest<'_> = asked.decode()?;
-        let refusal = self.refuse_group(asked, request.group_id).or_else(|| {
-            let mut topics = request.subscribed_topic_names.iter().flatten();
-            topics.any(|topic| !self.is_topic_permitted(asked, topic)).then_some(GroupError::HiddenTopic)
-        });
-        let owned = |text: Option<&str>| text.map(str::to_owned);
-        let mut member = request.member_id.to_owned();
-        if asked.header.version < VERSION_OF_OWN_IDS && member.is_empty() && request.member_epoch == 0 {
-            member = self.draw_member_id(asked.header.client_id.as_ref());
-        }
-        let partitions = request.topic_partitions.map(|topics| {
-            let partition =
-                |topic: TopicId, index: i32| PartitionId::new(topic, PartitionIndex(index.cast_unsigned()));
-            let topics = topics.into_iter();
-            topics
-                .flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |index| partition(topic.topic_id, index))
-                })
-                .collect()
-        });
-        let topics = request.subscribed_topic_names;
-        let beat = ConsumerHeartbeat {
-            group: request.group_id.to_owned(),
-            member,
-            epoch: request.member_epoch,
-            instance: owned(request.instance_id),
-            rack: owned(request.rack_id),
-            client_id: asked.header.client_id.to_string(),
-            client_host: client_host(asked.from),
-            user: asked.from.user.clone(),
-            rebalance_timeout: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
-            topics: topics.map(|topics| topics.into_iter().map(str::to_owned).collect()),
-            pattern: owned(request.subscribed_topic_regex),
-            assignor: owned(request.server_assignor),
-            partitions,
-            classic: None,
-        };
-        self.kafka_ask_unless(refusal, asked, Kept::Member, Request::ConsumerHeartbeat(beat), effects)
+pub(super) fn kafka_consumer_group_heartbeat(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ConsumerGroupHeartbeatRequest<'_> = asked.decode()?;
+    let refusal = refuse_group(host, asked, request.group_id).or_else(|| {
+        let mut topics = request.subscribed_topic_names.iter().flatten();
+        topics.any(|topic| !is_topic_permitted(host, asked, topic)).then_some(GroupError::HiddenTopic)
+    });
+    let owned = |text: Option<&str>| text.map(str::to_owned);
+    let mut member = request.member_id.to_owned();
+    if asked.header.version < VERSION_OF_OWN_IDS && member.is_empty() && request.member_epoch == 0 {
+        member = host.draw_member_id(asked.header.client_id.as_ref());
     }
+    let partitions = request.topic_partitions.map(|topics| {
+        let partition =
+            |topic: TopicId, index: i32| PartitionId::new(topic, PartitionIndex(index.cast_unsigned()));
+        let topics = topics.into_iter();
+        topics
+            .flat_map(|topic| topic.partitions.into_iter().map(move |index| partition(topic.topic_id, index)))
+            .collect()
+    });
+    let topics = request.subscribed_topic_names;
+    let beat = ConsumerHeartbeat {
+        group: request.group_id.to_owned(),
+        member,
+        epoch: request.member_epoch,
+        instance: owned(request.instance_id),
+        rack: owned(request.rack_id),
+        client_id: asked.header.client_id.to_string(),
+        client_host: client_host(asked.from),
+        user: asked.from.user.clone(),
+        rebalance_timeout: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
+        topics: topics.map(|topics| topics.into_iter().map(str::to_owned).collect()),
+        pattern: owned(request.subscribed_topic_regex),
+        assignor: owned(request.server_assignor),
+        partitions,
+        classic: None,
+    };
+    kafka_ask_unless(host, refusal, asked, Kept::Member, Request::ConsumerHeartbeat(beat), effects)
 }
 
 pub(super) fn response(heard: &Result<ConsumerHeard, GroupError>) -> ConsumerGroupHeartbeatResponse<'_> {

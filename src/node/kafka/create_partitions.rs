@@ -11,11 +11,16 @@ use ringmain_wire::kafka::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
 
+use super::errors::admit_topic;
+use super::errors::unless_known_elsewhere;
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
+use super::needs::is_topic_permitted;
+use super::settings::kafka_node_id;
 use super::topics::duplicates;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
@@ -30,75 +35,71 @@ pub(super) struct Raising {
     validate_only: bool,
 }
 
-impl ShardHost {
-    pub(super) fn kafka_create_partitions(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: CreatePartitionsRequest<'_> = asked.decode()?;
-        let twice = duplicates(request.topics.iter().map(|topic| topic.name));
-        let wanted = |topic: &CreatePartitionsTopic<'_>| {
-            let wanted = if twice.contains(topic.name) {
-                Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
-            } else if !self.is_topic_permitted(asked, topic.name) {
-                Err(Refused::denied(Kind::Topic))
-            } else {
-                self.partitions_wanted(topic)
-            };
-            (topic.name.to_owned(), wanted.map_err(|refused| self.unless_known_elsewhere(refused)))
+pub(super) fn kafka_create_partitions(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: CreatePartitionsRequest<'_> = asked.decode()?;
+    let twice = duplicates(request.topics.iter().map(|topic| topic.name));
+    let wanted = |topic: &CreatePartitionsTopic<'_>| {
+        let wanted = if twice.contains(topic.name) {
+            Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
+        } else if !is_topic_permitted(host, asked, topic.name) {
+            Err(Refused::denied(Kind::Topic))
+        } else {
+            partitions_wanted(&host.state, topic)
         };
-        let validate_only = request.validate_only;
-        // One that stands there twice is answered once.
-        let mut answered = BTreeSet::new();
-        let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
-        let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };
-        let mut mutations =
-            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
-        let command = |(name, wanted): &mut (String, Result<u32, _>)| {
-            let command =
-                |partitions| Command::AddPartitions(AddPartitions { name: name.clone(), partitions });
-            self.admit_topic(&mut mutations, wanted, command)
-        };
-        let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
-        let form = asked.keep(Kept::CreatePartitions(raising));
-        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
-    }
+        (topic.name.to_owned(), wanted.map_err(|refused| unless_known_elsewhere(&host.state, refused)))
+    };
+    let validate_only = request.validate_only;
+    // One that stands there twice is answered once.
+    let mut answered = BTreeSet::new();
+    let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
+    let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };
+    let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+    let command = |(name, wanted): &mut (String, Result<u32, _>)| {
+        let command = |partitions| Command::AddPartitions(AddPartitions { name: name.clone(), partitions });
+        admit_topic(&host.state, &mut mutations, wanted, command)
+    };
+    let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
+    let form = asked.keep(Kept::CreatePartitions(raising));
+    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+}
 
-    fn partitions_wanted(&self, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {
-        let Some(known) = self.catalog.by_name(topic.name) else {
-            let message = "This server does not host this topic-partition.";
-            return Err(Refused::new(KafkaError::UnknownTopicOrPartition, message));
-        };
-        let wanted = u32::try_from(topic.count).unwrap_or(0);
-        if wanted == known.partitions {
-            let message = format!("Topic already has {wanted} partition(s).");
-            return Err(Refused::new(KafkaError::InvalidPartitions, message));
-        }
-        if wanted < known.partitions {
-            let message = format!(
-                "The topic {} currently has {} partition(s); {} would not be an increase.",
-                topic.name, known.partitions, topic.count
-            );
-            return Err(Refused::new(KafkaError::InvalidPartitions, message));
-        }
-        if wanted > PARTITIONS_MAX {
-            let message = format!("A topic has at most {PARTITIONS_MAX} partitions.");
-            return Err(Refused::new(KafkaError::InvalidPartitions, message));
-        }
-        if let Some(assignments) = &topic.assignments {
-            let this = self.kafka_node_id();
-            let added = (wanted - known.partitions) as usize;
-            if assignments.len() != added || assignments.iter().any(|placed| placed.broker_ids != [this]) {
-                let message = format!(
-                    "The manual assignment places {} partition(s) where {added} are added, or others than broker {this}.",
-                    assignments.len()
-                );
-                return Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
-            }
-        }
-        Ok(wanted)
+fn partitions_wanted(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {
+    let Some(known) = state.catalog.by_name(topic.name) else {
+        let message = "This server does not host this topic-partition.";
+        return Err(Refused::new(KafkaError::UnknownTopicOrPartition, message));
+    };
+    let wanted = u32::try_from(topic.count).unwrap_or(0);
+    if wanted == known.partitions {
+        let message = format!("Topic already has {wanted} partition(s).");
+        return Err(Refused::new(KafkaError::InvalidPartitions, message));
     }
+    if wanted < known.partitions {
+        let message = format!(
+            "The topic {} currently has {} partition(s); {} would not be an increase.",
+            topic.name, known.partitions, topic.count
+        );
+        return Err(Refused::new(KafkaError::InvalidPartitions, message));
+    }
+    if wanted > PARTITIONS_MAX {
+        let message = format!("A topic has at most {PARTITIONS_MAX} partitions.");
+        return Err(Refused::new(KafkaError::InvalidPartitions, message));
+    }
+    if let Some(assignments) = &topic.assignments {
+        let this = kafka_node_id(state);
+        let added = (wanted - known.partitions) as usize;
+        if assignments.len() != added || assignments.iter().any(|placed| placed.broker_ids != [this]) {
+            let message = format!(
+                "The manual assignment places {} partition(s) where {added} are added, or others than broker {this}.",
+                assignments.len()
+            );
+            return Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
+        }
+    }
+    Ok(wanted)
 }
 
 impl Raising {

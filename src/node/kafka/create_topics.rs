@@ -18,13 +18,17 @@ use ringmain_wire::kafka::create_topics::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use ringmain_wire::native::messages::ConfigEntry;
 
+use super::errors::admit_topic;
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
 use super::long_lists::LongList;
+use super::needs::is_topic_permitted;
+use super::settings::kafka_node_id;
 use super::settings_told::{DescribedSetting, is_known, of_topic, read_value};
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
@@ -45,125 +49,125 @@ pub(super) struct Creating {
     topics: Vec<(String, Result<CreateTopic, Refused>)>,
 }
 
-impl ShardHost {
-    pub(super) fn kafka_create_topics(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: CreateTopicsRequest<'_> = asked.decode()?;
-        let names = || request.topics.iter().map(|topic| topic.name);
-        let twice = duplicates(names());
-        let is_too_much = names().collect::<BTreeSet<_>>().len() > TOPICS_MAX;
-        let wanted = |topic: &CreatableTopic<'_>| {
-            let wanted = if is_too_much {
-                let message = format!("One request creates at most {TOPICS_MAX} topics.");
-                Err(Refused::new(KafkaError::PolicyViolation, message))
-            } else if twice.contains(topic.name) {
-                Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
-            } else if !self.is_topic_permitted(asked, topic.name) {
-                Err(Refused::new(KafkaError::TopicAuthorizationFailed, "Authorization failed."))
-            } else {
-                self.topic_wanted(topic, request.validate_only)
-            };
-            (topic.name.to_owned(), wanted)
-        };
-        // One that stands there twice is answered once.
-        let mut answered = BTreeSet::new();
-        let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
-        let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
-        let mut mutations =
-            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
-        let wanted = creating.topics.iter_mut().map(|(_, wanted)| wanted);
-        let commands =
-            wanted.filter_map(|wanted| self.admit_topic(&mut mutations, wanted, Command::Create)).collect();
-        let form = asked.keep(Kept::CreateTopics(creating));
-        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
-    }
-
-    fn topic_wanted(&self, topic: &CreatableTopic<'_>, validate_only: bool) -> Result<CreateTopic, Refused> {
-        if check_name(topic.name).is_err() {
-            return Err(Refused::new(KafkaError::InvalidTopic, invalid_name(topic.name)));
-        }
-        let nodes = i16::try_from(self.catalog.staying().count()).unwrap_or(i16::MAX).max(1);
-        let (partitions, replication_factor) = if topic.assignments.is_empty() {
-            let partitions = match topic.num_partitions {
-                -1 => self.kafka.partitions,
-                partitions => u32::try_from(partitions).unwrap_or(0),
-            };
-            let default = nodes.min(REPLICATION_FACTOR_DEFAULT.cast_signed());
-            let replication_factor = Some(topic.replication_factor).filter(|&factor| factor != -1);
-            (partitions, replication_factor.unwrap_or(default))
+pub(super) fn kafka_create_topics(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: CreateTopicsRequest<'_> = asked.decode()?;
+    let names = || request.topics.iter().map(|topic| topic.name);
+    let twice = duplicates(names());
+    let is_too_much = names().collect::<BTreeSet<_>>().len() > TOPICS_MAX;
+    let wanted = |topic: &CreatableTopic<'_>| {
+        let wanted = if is_too_much {
+            let message = format!("One request creates at most {TOPICS_MAX} topics.");
+            Err(Refused::new(KafkaError::PolicyViolation, message))
+        } else if twice.contains(topic.name) {
+            Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
+        } else if !is_topic_permitted(host, asked, topic.name) {
+            Err(Refused::new(KafkaError::TopicAuthorizationFailed, "Authorization failed."))
         } else {
-            (self.partitions_assigned(topic)?, 1)
+            topic_wanted(host, topic, request.validate_only)
         };
-        if partitions == 0 {
-            let message = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refused::new(KafkaError::InvalidPartitions, message));
-        }
-        if replication_factor <= 0 {
-            let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
-        }
-        if replication_factor > nodes {
-            let message = format!(
-                "Unable to replicate the partition {replication_factor} time(s): The target replication factor of \
-                 {replication_factor} cannot be reached because only {nodes} broker(s) are registered or some \
-                 brokers have all their log directories cordoned."
-            );
-            return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
-        }
-        let mut configs = BTreeMap::new();
-        for config in &topic.configs {
-            if !is_known(config.name) {
-                let message = format!("Unknown topic config name: {}", config.name);
-                return Err(Refused::new(KafkaError::InvalidConfig, message));
-            }
-            let Some(value) = config.value else {
-                let message = format!("Null value not supported for topic configs: {}", config.name);
-                return Err(Refused::new(KafkaError::InvalidConfig, message));
-            };
-            configs.insert(config.name, read_value(config.name, value)?);
-        }
-        let config = |(key, value): (&str, Cow<'_, str>)| ConfigEntry {
-            key: key.to_owned(),
-            value: value.into_owned(),
-        };
-        Ok(CreateTopic {
-            name: topic.name.to_owned(),
-            partitions,
-            replication_factor: replication_factor.cast_unsigned(),
-            configs: configs.into_iter().map(config).collect(),
-            validate_only,
-        })
-    }
+        (topic.name.to_owned(), wanted)
+    };
+    // One that stands there twice is answered once.
+    let mut answered = BTreeSet::new();
+    let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
+    let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
+    let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+    let wanted = creating.topics.iter_mut().map(|(_, wanted)| wanted);
+    let commands = wanted
+        .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Create))
+        .collect();
+    let form = asked.keep(Kept::CreateTopics(creating));
+    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+}
 
-    /// How many partitions a client has placed itself. Only where there is one node: a cluster places them as it likes.
-    fn partitions_assigned(&self, topic: &CreatableTopic<'_>) -> Result<u32, Refused> {
-        let refuse = |message: &str| Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
-        if topic.num_partitions != -1 || topic.replication_factor != -1 {
-            let message = "A manual partition assignment was specified, but numPartitions or replicationFactor was not set to -1.";
-            return Err(Refused::new(KafkaError::InvalidRequest, message));
-        }
-        let this = self.kafka_node_id();
-        if self.catalog.members().len() > 1 {
-            return refuse(
-                "This cluster places partitions itself; give their number and the replication factor.",
-            );
-        }
-        if topic.assignments.iter().any(|assignment| assignment.broker_ids != [this]) {
-            return refuse(&format!(
-                "The manual partition assignment names other brokers than {this}, the only one."
-            ));
-        }
-        let mut indexes: Vec<i32> =
-            topic.assignments.iter().map(|assignment| assignment.partition_index).collect();
-        indexes.sort_unstable();
-        if indexes.iter().zip(0..).any(|(&index, place)| index != place) {
-            return refuse("partitions should be a consecutive 0-based integer sequence");
-        }
-        Ok(u32::try_from(indexes.len()).unwrap_or(0))
+fn topic_wanted(
+    host: &ShardHost,
+    topic: &CreatableTopic<'_>,
+    validate_only: bool,
+) -> Result<CreateTopic, Refused> {
+    if check_name(topic.name).is_err() {
+        return Err(Refused::new(KafkaError::InvalidTopic, invalid_name(topic.name)));
     }
+    let nodes = i16::try_from(host.state.catalog.staying().count()).unwrap_or(i16::MAX).max(1);
+    let (partitions, replication_factor) = if topic.assignments.is_empty() {
+        let partitions = match topic.num_partitions {
+            -1 => host.kafka.partitions,
+            partitions => u32::try_from(partitions).unwrap_or(0),
+        };
+        let default = nodes.min(REPLICATION_FACTOR_DEFAULT.cast_signed());
+        let replication_factor = Some(topic.replication_factor).filter(|&factor| factor != -1);
+        (partitions, replication_factor.unwrap_or(default))
+    } else {
+        (partitions_assigned(&host.state, topic)?, 1)
+    };
+    if partitions == 0 {
+        let message = "Number of partitions was set to an invalid non-positive value.";
+        return Err(Refused::new(KafkaError::InvalidPartitions, message));
+    }
+    if replication_factor <= 0 {
+        let message = "Replication factor must be larger than 0, or -1 to use the default value.";
+        return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
+    }
+    if replication_factor > nodes {
+        let message = format!(
+            "Unable to replicate the partition {replication_factor} time(s): The target replication factor of \
+             {replication_factor} cannot be reached because only {nodes} broker(s) are registered or some \
+             brokers have all their log directories cordoned."
+        );
+        return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
+    }
+    let mut configs = BTreeMap::new();
+    for config in &topic.configs {
+        if !is_known(config.name) {
+            let message = format!("Unknown topic config name: {}", config.name);
+            return Err(Refused::new(KafkaError::InvalidConfig, message));
+        }
+        let Some(value) = config.value else {
+            let message = format!("Null value not supported for topic configs: {}", config.name);
+            return Err(Refused::new(KafkaError::InvalidConfig, message));
+        };
+        configs.insert(config.name, read_value(config.name, value)?);
+    }
+    let config =
+        |(key, value): (&str, Cow<'_, str>)| ConfigEntry { key: key.to_owned(), value: value.into_owned() };
+    Ok(CreateTopic {
+        name: topic.name.to_owned(),
+        partitions,
+        replication_factor: replication_factor.cast_unsigned(),
+        configs: configs.into_iter().map(config).collect(),
+        validate_only,
+    })
+}
+
+/// How many partitions a client has placed itself. Only where there is one node: a cluster places them as it likes.
+fn partitions_assigned(state: &ShardState, topic: &CreatableTopic<'_>) -> Result<u32, Refused> {
+    let refuse = |message: &str| Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
+    if topic.num_partitions != -1 || topic.replication_factor != -1 {
+        let message = "A manual partition assignment was specified, but numPartitions or replicationFactor was not set to -1.";
+        return Err(Refused::new(KafkaError::InvalidRequest, message));
+    }
+    let this = kafka_node_id(state);
+    if state.catalog.members().len() > 1 {
+        return refuse(
+            "This cluster places partitions itself; give their number and the replication factor.",
+        );
+    }
+    if topic.assignments.iter().any(|assignment| assignment.broker_ids != [this]) {
+        return refuse(&format!(
+            "The manual partition assignment names other brokers than {this}, the only one."
+        ));
+    }
+    let mut indexes: Vec<i32> =
+        topic.assignments.iter().map(|assignment| assignment.partition_index).collect();
+    indexes.sort_unstable();
+    if indexes.iter().zip(0..).any(|(&index, place)| index != place) {
+        return refuse("partitions should be a consecutive 0-based integer sequence");
+    }
+    Ok(u32::try_from(indexes.len()).unwrap_or(0))
 }
 
 /// What Kafka says of such a name.

@@ -6,21 +6,20 @@ use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequ
 
 use super::groups::code;
 use super::several_groups::Wish;
+use super::several_groups::kafka_ask_about_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_delete_groups(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DeleteGroupsRequest<'_> = asked.decode()?;
-        let groups = request.groups_names.iter().map(|&name| name.to_owned());
-        self.kafka_ask_about_groups(asked, Wish::Delete, false, groups, effects)
-    }
+pub(super) fn kafka_delete_groups(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DeleteGroupsRequest<'_> = asked.decode()?;
+    let groups = request.groups_names.iter().map(|&name| name.to_owned());
+    kafka_ask_about_groups(host, asked, Wish::Delete, false, groups, effects)
 }
 
 /// What became of a group.

@@ -9,8 +9,11 @@ use ringmain_wire::kafka::delete_records::{
     DeleteRecordsTopicResult,
 };
 
+use super::brokers::refuse_led_elsewhere;
 use super::errors::code_of;
 use super::form::Kept;
+use super::respond;
+use super::topics::asked_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::partition_tasks::{PartitionTask, TaskDone, TaskResult};
@@ -21,52 +24,51 @@ use crate::host::mail::Mail;
 /// Stands for the high watermark.
 const ALL: i64 = -1;
 
-impl ShardHost {
-    pub(super) fn kafka_delete_records(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DeleteRecordsRequest<'_> = asked.decode()?;
-        let of = |topic: &DeleteRecordsTopic<'_>| {
-            self.asked_topic(
-                asked,
-                topic.name,
-                topic.partitions.iter().map(|part| part.partition_index).collect(),
-            )
-        };
-        let mut topics = Topics::new(request.topics.iter().map(of));
-        self.refuse_led_elsewhere(asked.from, &mut topics);
-        let wanted = request.topics.iter().flat_map(|wanted| {
-            let topic = self.catalog.by_name(wanted.name);
-            wanted.partitions.iter().map(move |part| (topic, part))
+pub(super) fn kafka_delete_records(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DeleteRecordsRequest<'_> = asked.decode()?;
+    let of = |topic: &DeleteRecordsTopic<'_>| {
+        asked_topic(
+            host,
+            asked,
+            topic.name,
+            topic.partitions.iter().map(|part| part.partition_index).collect(),
+        )
+    };
+    let mut topics = Topics::new(request.topics.iter().map(of));
+    refuse_led_elsewhere(host, asked.from, &mut topics);
+    let wanted = request.topics.iter().flat_map(|wanted| {
+        let topic = host.state.catalog.by_name(wanted.name);
+        wanted.partitions.iter().map(move |part| (topic, part))
+    });
+    for (place, (topic, part)) in wanted.enumerate() {
+        let keeps_last_of_keys = topic.is_some_and(|topic| {
+            let is_there = (0..topic.partitions).contains(&part.partition_index.cast_unsigned());
+            is_there && topic.settings_in_force().cleanup == Cleanup::Compact
         });
-        for (place, (topic, part)) in wanted.enumerate() {
-            let keeps_last_of_keys = topic.is_some_and(|topic| {
-                let is_there = (0..topic.partitions).contains(&part.partition_index.cast_unsigned());
-                is_there && topic.settings_in_force().cleanup == Cleanup::Compact
-            });
-            if topic.is_some_and(|topic| topic.is_internal()) {
-                topics.refuse(place, KafkaError::InvalidTopic);
-            } else if keeps_last_of_keys {
-                topics.refuse(place, KafkaError::PolicyViolation);
-            } else if part.offset < ALL {
-                topics.refuse(place, KafkaError::OffsetOutOfRange);
-            }
+        if topic.is_some_and(|topic| topic.is_internal()) {
+            topics.refuse(place, KafkaError::InvalidTopic);
+        } else if keeps_last_of_keys {
+            topics.refuse(place, KafkaError::PolicyViolation);
+        } else if part.offset < ALL {
+            topics.refuse(place, KafkaError::OffsetOutOfRange);
         }
-        let tasks = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
-            wanted.partitions.iter().map(|part| {
-                let before = (part.offset != ALL).then_some(Offset(part.offset));
-                (topic.partition(part.partition_index), PartitionTask::DeleteBefore(before))
-            })
-        });
-        let tasks = topics.accepted(tasks);
-        if tasks.is_empty() {
-            return Ok(self.respond(asked, &topics.deleted(Vec::new())));
-        }
-        let form = asked.keep(Kept::DeleteRecords(topics));
-        Ok(self.do_tasks(asked.from, form, tasks, effects))
     }
+    let tasks = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
+        wanted.partitions.iter().map(|part| {
+            let before = (part.offset != ALL).then_some(Offset(part.offset));
+            (topic.partition(part.partition_index), PartitionTask::DeleteBefore(before))
+        })
+    });
+    let tasks = topics.accepted(tasks);
+    if tasks.is_empty() {
+        return Ok(respond(&mut host.clients, asked, &topics.deleted(Vec::new())));
+    }
+    let form = asked.keep(Kept::DeleteRecords(topics));
+    Ok(host.do_tasks(asked.from, form, tasks, effects))
 }
 
 impl Topics {

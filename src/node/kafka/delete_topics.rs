@@ -11,8 +11,12 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 
+use super::errors::admit_topic;
+use super::errors::unless_known_elsewhere;
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
+use super::needs::is_topic_permitted;
+use super::sight::sight;
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -35,79 +39,74 @@ struct Named {
     wanted: Result<DeleteTopic, Refused>,
 }
 
-impl ShardHost {
-    pub(super) fn kafka_delete_topics(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DeleteTopicsRequest<'_> = asked.decode()?;
-        let names = request.topic_names.iter().map(|&name| (Some(name), NO_TOPIC));
-        let states = request.topics.iter().map(|topic| (topic.name, topic.topic_id));
-        let topics: Vec<_> = names.chain(states).collect();
-        let twice = duplicates(topics.iter().copied().filter(is_named));
-        // One that stands there twice is answered once.
-        let mut answered = BTreeSet::new();
-        let topics = topics.iter().filter(|topic| !is_named(topic) || answered.insert(*topic));
-        let wanted = topics.map(|topic| self.topic_to_delete(asked, topic, twice.contains(topic)));
-        let mut deleting = Deleting(wanted.collect());
-        let mut mutations =
-            self.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
-        let wanted = deleting.0.iter_mut().map(|topic| &mut topic.wanted);
-        let commands =
-            wanted.filter_map(|wanted| self.admit_topic(&mut mutations, wanted, Command::Delete)).collect();
-        let form = asked.keep(Kept::DeleteTopics(deleting));
-        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
-    }
+pub(super) fn kafka_delete_topics(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DeleteTopicsRequest<'_> = asked.decode()?;
+    let names = request.topic_names.iter().map(|&name| (Some(name), NO_TOPIC));
+    let states = request.topics.iter().map(|topic| (topic.name, topic.topic_id));
+    let topics: Vec<_> = names.chain(states).collect();
+    let twice = duplicates(topics.iter().copied().filter(is_named));
+    // One that stands there twice is answered once.
+    let mut answered = BTreeSet::new();
+    let topics = topics.iter().filter(|topic| !is_named(topic) || answered.insert(*topic));
+    let wanted = topics.map(|topic| topic_to_delete(host, asked, topic, twice.contains(topic)));
+    let mut deleting = Deleting(wanted.collect());
+    let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
+    let wanted = deleting.0.iter_mut().map(|topic| &mut topic.wanted);
+    let commands = wanted
+        .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Delete))
+        .collect();
+    let form = asked.keep(Kept::DeleteTopics(deleting));
+    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+}
 
-    fn topic_to_delete(
-        &self,
-        asked: &Asked<'_>,
-        &(name, id): &(Option<&str>, TopicId),
-        is_twice: bool,
-    ) -> Named {
-        let refuse = |code, message: &str| Named {
-            name: name.map(str::to_owned),
-            id,
-            wanted: Err(self.unless_known_elsewhere(Refused::new(code, message))),
-        };
-        if is_twice {
-            let message = if name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
-            return refuse(KafkaError::InvalidRequest, message);
+fn topic_to_delete(
+    host: &ShardHost,
+    asked: &Asked<'_>,
+    &(name, id): &(Option<&str>, TopicId),
+    is_twice: bool,
+) -> Named {
+    let refuse = |code, message: &str| Named {
+        name: name.map(str::to_owned),
+        id,
+        wanted: Err(unless_known_elsewhere(&host.state, Refused::new(code, message))),
+    };
+    if is_twice {
+        let message = if name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
+        return refuse(KafkaError::InvalidRequest, message);
+    }
+    let (topic, unknown) = match name {
+        Some(_) if id != NO_TOPIC => {
+            return refuse(KafkaError::InvalidRequest, "You may not specify both topic name and topic id.");
         }
-        let (topic, unknown) = match name {
-            Some(_) if id != NO_TOPIC => {
-                return refuse(
-                    KafkaError::InvalidRequest,
-                    "You may not specify both topic name and topic id.",
-                );
-            }
-            None if id == NO_TOPIC => {
-                return refuse(KafkaError::InvalidRequest, "Neither topic name nor id were specified.");
-            }
-            Some(name) => (self.catalog.by_name(name), KafkaError::UnknownTopicOrPartition),
-            None => (self.catalog.by_id(id), KafkaError::UnknownTopicId),
-        };
-        if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
-            let may_delete = self.is_topic_permitted(asked, known);
-            let is_seen = self.judge().allows(asked.from, Operation::Delete, Resource::CLUSTER)
-                || self.sight(asked.from).shows_topic(known);
-            if !is_seen || topic.is_some() && !may_delete {
-                let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);
-                return Named { name, id, wanted: Err(Refused::denied(Kind::Topic)) };
-            }
+        None if id == NO_TOPIC => {
+            return refuse(KafkaError::InvalidRequest, "Neither topic name nor id were specified.");
         }
-        match topic {
-            Some(topic) => {
-                let meant = name.is_none().then_some(topic.id);
-                let wanted = Ok(DeleteTopic { name: topic.name.clone(), id: meant });
-                Named { name: Some(topic.name.clone()), id: topic.id, wanted }
-            }
-            None if unknown == KafkaError::UnknownTopicId => {
-                refuse(unknown, "This server does not host this topic ID.")
-            }
-            None => refuse(unknown, "This server does not host this topic-partition."),
+        Some(name) => (host.state.catalog.by_name(name), KafkaError::UnknownTopicOrPartition),
+        None => (host.state.catalog.by_id(id), KafkaError::UnknownTopicId),
+    };
+    if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
+        let may_delete = is_topic_permitted(host, asked, known);
+        let is_seen = host.judge().allows(asked.from, Operation::Delete, Resource::CLUSTER)
+            || sight(host, asked.from).shows_topic(known);
+        if !is_seen || topic.is_some() && !may_delete {
+            let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);
+            return Named { name, id, wanted: Err(Refused::denied(Kind::Topic)) };
         }
+    }
+    match topic {
+        Some(topic) => {
+            let meant = name.is_none().then_some(topic.id);
+            let wanted = Ok(DeleteTopic { name: topic.name.clone(), id: meant });
+            Named { name: Some(topic.name.clone()), id: topic.id, wanted }
+        }
+        None if unknown == KafkaError::UnknownTopicId => {
+            refuse(unknown, "This server does not host this topic ID.")
+        }
+        None => refuse(unknown, "This server does not host this topic-partition."),
     }
 }
 

@@ -12,6 +12,7 @@ use ringmain_wire::kafka::describe_client_quotas::{
 };
 
 use super::errors::Refused;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -37,25 +38,22 @@ struct Told {
     entries: Vec<EntryData<'static>>,
 }
 
-impl ShardHost {
-    pub(super) fn kafka_describe_quotas(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        Ok(match Filter::of(&asked.decode()?) {
-            Ok(filter) => {
-                let form = asked.form(super::form::Kept::Nothing);
-                self.answer_in_pieces(asked.from, Told { form, filter, last: None, entries: Vec::new() })
-            }
-            Err(Refused { code, message }) => {
-                let (error_code, error_message) = (code, Some(message.into()));
-                let response =
-                    DescribeClientQuotasResponse { error_code, error_message, ..Default::default() };
-                self.respond(asked, &response)
-            }
-        })
-    }
+pub(super) fn kafka_describe_quotas(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    Ok(match Filter::of(&asked.decode()?) {
+        Ok(filter) => {
+            let form = asked.form(super::form::Kept::Nothing);
+            host.answer_in_pieces(asked.from, Told { form, filter, last: None, entries: Vec::new() })
+        }
+        Err(Refused { code, message }) => {
+            let (error_code, error_message) = (code, Some(message.into()));
+            let response = DescribeClientQuotasResponse { error_code, error_message, ..Default::default() };
+            respond(&mut host.clients, asked, &response)
+        }
+    })
 }
 
 impl Filter {
@@ -116,14 +114,14 @@ impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
-            let Some((entity, _)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
+            let Some((entity, _)) = host.state.catalog.quotas().after(self.last.as_ref()).next() else {
                 let entries = Some(core::mem::take(&mut self.entries));
                 return Some(
                     self.form.encode_long(&DescribeClientQuotasResponse { entries, ..Default::default() }),
                 );
             };
             if self.filter.takes(entity) {
-                self.entries.push(described(entity, host.catalog.quotas()));
+                self.entries.push(described(entity, host.state.catalog.quotas()));
             }
             self.last = Some(entity.clone());
         }

@@ -7,6 +7,11 @@ use ringmain_wire::kafka::describe_cluster::{
 };
 
 use super::brokers::Broker;
+use super::brokers::brokers;
+use super::brokers::controller_id;
+use super::respond;
+use super::settings::kafka_cluster_id;
+use super::sight::sight;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -15,41 +20,39 @@ use crate::host::mail::Mail;
 /// Brokers, not controllers.
 const BROKERS: i8 = 1;
 
-impl ShardHost {
-    pub(super) fn kafka_describe_cluster(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeClusterRequest = asked.decode()?;
-        if request.endpoint_type != BROKERS {
-            let message = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
-            let response = DescribeClusterResponse {
-                error_code: KafkaError::MismatchedEndpointType,
-                error_message: Some(message.into()),
-                endpoint_type: BROKERS,
-                ..Default::default()
-            };
-            return Ok(self.respond(asked, &response));
-        }
-        let brokers = self.brokers(asked.from);
-        let broker = |broker: &Broker| DescribeClusterBroker {
-            broker_id: broker.id,
-            host: broker.host.clone(),
-            port: broker.port,
-            rack: broker.rack.clone(),
-            ..Default::default()
-        };
-        let is_asked = request.include_cluster_authorized_operations;
-        let operations = is_asked.then(|| self.sight(asked.from).cluster_operations());
+pub(super) fn kafka_describe_cluster(
+    shard_host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeClusterRequest = asked.decode()?;
+    if request.endpoint_type != BROKERS {
+        let message = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
         let response = DescribeClusterResponse {
+            error_code: KafkaError::MismatchedEndpointType,
+            error_message: Some(message.into()),
             endpoint_type: BROKERS,
-            cluster_id: self.kafka_cluster_id().into(),
-            controller_id: self.controller_id(&brokers),
-            brokers: brokers.iter().map(broker).collect(),
-            cluster_authorized_operations: operations.unwrap_or(i32::MIN),
             ..Default::default()
         };
-        Ok(self.respond(asked, &response))
+        return Ok(respond(&mut shard_host.clients, asked, &response));
     }
+    let brokers = brokers(shard_host, asked.from);
+    let broker = |broker: &Broker| DescribeClusterBroker {
+        broker_id: broker.id,
+        host: broker.host.clone(),
+        port: broker.port,
+        rack: broker.rack.clone(),
+        ..Default::default()
+    };
+    let is_asked = request.include_cluster_authorized_operations;
+    let operations = is_asked.then(|| sight(shard_host, asked.from).cluster_operations());
+    let response = DescribeClusterResponse {
+        endpoint_type: BROKERS,
+        cluster_id: kafka_cluster_id(&shard_host.state).into(),
+        controller_id: controller_id(&shard_host.state, &brokers),
+        brokers: brokers.iter().map(broker).collect(),
+        cluster_authorized_operations: operations.unwrap_or(i32::MIN),
+        ..Default::default()
+    };
+    Ok(respond(&mut shard_host.clients, asked, &response))
 }

@@ -15,9 +15,13 @@ use ringmain_wire::kafka::describe_configs::{
 use ringmain_wire::kafka::{Api, Elements, ErrorCode as KafkaError, Written};
 
 use super::brokers::Broker;
+use super::brokers::this_broker;
 use super::errors::Refused;
 use super::long_lists::LongList;
+use super::long_lists::respond_with_list;
 use super::needs::Needs;
+use super::needs::has_needed;
+use super::settings::kafka_node_id;
 use super::settings_told::{self, DescribedSetting, Kind};
 use super::{Asked, Closing, REQUEST_BYTES_MAX, throttles};
 use crate::host::ShardHost;
@@ -84,9 +88,9 @@ impl LongList for Told {
             return false;
         };
         let thing = thing_of(resource.kind, &resource.name);
-        let may = host.has_needed(self.needs, &self.from, &Api::DescribeConfigs, thing);
+        let may = has_needed(host, self.needs, &self.from, &Api::DescribeConfigs, thing);
         let told_settings = if may {
-            host.told_settings(&self.from, &resource)
+            told_settings(host, &self.from, &resource)
         } else {
             let refused = Refused::denied(thing.kind);
             Err((refused.code, refused.message))
@@ -115,100 +119,98 @@ impl LongList for Told {
     }
 }
 
-impl ShardHost {
-    pub(super) fn kafka_describe_configs(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeConfigsRequest<'_> = asked.decode()?;
-        let resources: Vec<Resource> = request.resources.iter().map(Resource::of).collect();
-        let told = Told {
-            from: asked.from.clone(),
-            needs: asked.needs,
-            left: resources.into_iter(),
-            answered: BTreeSet::new(),
-            synonyms: request.include_synonyms,
-            documentation: request.include_documentation,
-        };
-        Ok(self.respond_with_list(asked, told))
-    }
+pub(super) fn kafka_describe_configs(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeConfigsRequest<'_> = asked.decode()?;
+    let resources: Vec<Resource> = request.resources.iter().map(Resource::of).collect();
+    let told = Told {
+        from: asked.from.clone(),
+        needs: asked.needs,
+        left: resources.into_iter(),
+        answered: BTreeSet::new(),
+        synonyms: request.include_synonyms,
+        documentation: request.include_documentation,
+    };
+    Ok(respond_with_list(host, asked, told))
+}
 
-    fn told_settings(
-        &self,
-        from: &Requester,
-        resource: &Resource,
-    ) -> Result<Vec<DescribedSetting<'_>>, (KafkaError, String)> {
-        let name = resource.name.as_str();
-        match resource.kind {
-            TOPIC => match self.topic_named(name) {
-                Some(topic) => {
-                    let mut settings = settings_told::of_topic(&topic.configs);
-                    settings.retain(|setting| shows_setting(self.judge(), from, name, &setting.key));
-                    Ok(settings)
-                }
-                None => match self.refuse_to_judge() {
-                    Some(refusal) => Err((KafkaError::LeaderNotAvailable, refusal.message)),
-                    None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
-                },
+fn told_settings<'a>(
+    host: &'a ShardHost,
+    from: &Requester,
+    resource: &Resource,
+) -> Result<Vec<DescribedSetting<'a>>, (KafkaError, String)> {
+    let name = resource.name.as_str();
+    match resource.kind {
+        TOPIC => match host.topic_named(name) {
+            Some(topic) => {
+                let mut settings = settings_told::of_topic(&topic.configs);
+                settings.retain(|setting| shows_setting(host.judge(), from, name, &setting.key));
+                Ok(settings)
+            }
+            None => match host.state.refuse_to_judge() {
+                Some(refusal) => Err((KafkaError::LeaderNotAvailable, refusal.message)),
+                None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
             },
-            // The defaults of the whole cluster.
-            BROKER if name.is_empty() => Ok(throttles::told(&self.catalog, None).collect()),
-            GROUP if name.is_empty() => {
-                Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
-            }
-            GROUP => {
-                let told = GROUP_SETTINGS.iter().map(|setting| {
-                    let set = self.catalog.group_setting(name, setting);
-                    settings_told::of_group(setting, set, self.groups.settings())
-                });
-                Ok(told.collect())
-            }
-            BROKER if name == self.kafka_node_id().to_string() => {
-                let throttles = throttles::told(&self.catalog, Some(self.identity.node));
-                Ok(settings_told::of_broker(self.started_with(from)).into_iter().chain(throttles).collect())
-            }
-            BROKER => {
-                let this = self.kafka_node_id();
-                let message =
-                    format!("Unexpected broker id, expected {this} or empty string, but received {name}");
-                Err((KafkaError::InvalidRequest, message))
-            }
-            kind => Err((KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
+        },
+        // The defaults of the whole cluster.
+        BROKER if name.is_empty() => Ok(throttles::told(&host.state.catalog, None).collect()),
+        GROUP if name.is_empty() => {
+            Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
         }
+        GROUP => {
+            let told = GROUP_SETTINGS.iter().map(|setting| {
+                let set = host.state.catalog.group_setting(name, setting);
+                settings_told::of_group(setting, set, host.groups.settings())
+            });
+            Ok(told.collect())
+        }
+        BROKER if name == kafka_node_id(&host.state).to_string() => {
+            let throttles = throttles::told(&host.state.catalog, Some(host.state.identity.node));
+            Ok(settings_told::of_broker(started_with(host, from)).into_iter().chain(throttles).collect())
+        }
+        BROKER => {
+            let this = kafka_node_id(&host.state);
+            let message =
+                format!("Unexpected broker id, expected {this} or empty string, but received {name}");
+            Err((KafkaError::InvalidRequest, message))
+        }
+        kind => Err((KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
     }
+}
 
-    fn started_with(&self, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
-        let node = self.kafka_node_id().to_string();
-        let Broker { host, port, rack, .. } = self.this_broker(from);
-        let listener = format!("PLAINTEXT://{host}:{port}");
-        let replicas = replicas_by_default(&self.catalog);
-        let mut settings = vec![
-            ("advertised.listeners", Kind::List, listener.into()),
-            ("auto.create.topics.enable", Kind::Boolean, self.kafka.auto_create_topics.to_string().into()),
-            ("broker.id", Kind::Int, node.clone().into()),
-            ("default.replication.factor", Kind::Int, replicas.to_string().into()),
-            ("delete.topic.enable", Kind::Boolean, "true".into()),
-            (
-                "log.cleaner.backoff.ms",
-                Kind::Long,
-                self.store.compaction_every().as_millis().to_string().into(),
-            ),
-            ("node.id", Kind::Int, node.into()),
-            ("num.partitions", Kind::Int, self.kafka.partitions.to_string().into()),
-            ("process.roles", Kind::List, "broker,controller".into()),
-            // By this programs tell which broker it is: all else is as Kafka has it.
-            ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
-            ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
-            (
-                "transaction.max.timeout.ms",
-                Kind::Int,
-                self.transactions.timeout_max.as_millis().to_string().into(),
-            ),
-        ];
-        settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));
-        settings
-    }
+fn started_with(shard_host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
+    let node = kafka_node_id(&shard_host.state).to_string();
+    let Broker { host, port, rack, .. } = this_broker(shard_host, from);
+    let listener = format!("PLAINTEXT://{host}:{port}");
+    let replicas = replicas_by_default(&shard_host.state.catalog);
+    let mut settings = vec![
+        ("advertised.listeners", Kind::List, listener.into()),
+        ("auto.create.topics.enable", Kind::Boolean, shard_host.kafka.auto_create_topics.to_string().into()),
+        ("broker.id", Kind::Int, node.clone().into()),
+        ("default.replication.factor", Kind::Int, replicas.to_string().into()),
+        ("delete.topic.enable", Kind::Boolean, "true".into()),
+        (
+            "log.cleaner.backoff.ms",
+            Kind::Long,
+            shard_host.state.store.compaction_every().as_millis().to_string().into(),
+        ),
+        ("node.id", Kind::Int, node.into()),
+        ("num.partitions", Kind::Int, shard_host.kafka.partitions.to_string().into()),
+        ("process.roles", Kind::List, "broker,controller".into()),
+        // By this programs tell which broker it is: all else is as Kafka has it.
+        ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
+        ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
+        (
+            "transaction.max.timeout.ms",
+            Kind::Int,
+            shard_host.transactions.timeout_max.as_millis().to_string().into(),
+        ),
+    ];
+    settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));
+    settings
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use ringmain_wire::kafka::describe_groups::{DescribeGroupsRequest, DescribedGrou
 
 use super::groups::code_of;
 use super::several_groups::Wish;
+use super::several_groups::kafka_ask_about_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -15,22 +16,21 @@ use crate::host::mail::Mail;
 /// From here on a group that is not there is an error; before, it is one without members.
 const VERSION_OF_NO_GROUP: i16 = 6;
 
-impl ShardHost {
-    pub(super) fn kafka_describe_groups(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeGroupsRequest<'_> = asked.decode()?;
-        let groups = request.groups.iter().map(|&group| group.to_owned());
-        self.kafka_ask_about_groups(
-            asked,
-            Wish::Describe,
-            request.include_authorized_operations,
-            groups,
-            effects,
-        )
-    }
+pub(super) fn kafka_describe_groups(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeGroupsRequest<'_> = asked.decode()?;
+    let groups = request.groups.iter().map(|&group| group.to_owned());
+    kafka_ask_about_groups(
+        host,
+        asked,
+        Wish::Describe,
+        request.include_authorized_operations,
+        groups,
+        effects,
+    )
 }
 
 /// What is told of a group, and what the client may do with it where it is told of.

@@ -15,6 +15,7 @@ use ringmain_wire::kafka::describe_log_dirs::{
 use ringmain_wire::kafka::{Elements, Written};
 
 use super::form::Kept;
+use super::long_lists::answer_list;
 use super::long_lists::{LongList, PARTITIONS_A_STEP};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -59,10 +60,10 @@ impl LongList for Told {
     fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         let (topic, indexes) = match &mut self.wanted.0 {
             Some(wanted) => match wanted.pop_first() {
-                Some((name, indexes)) => (host.catalog.by_name(&name), Some(indexes)),
+                Some((name, indexes)) => (host.state.catalog.by_name(&name), Some(indexes)),
                 None => return false,
             },
-            None => match self.walk.next(&host.catalog) {
+            None => match self.walk.next(&host.state.catalog) {
                 Some(topic) => (Some(topic), None),
                 None => return false,
             },
@@ -91,33 +92,31 @@ impl LongList for Told {
     }
 }
 
-impl ShardHost {
-    pub(super) fn kafka_describe_log_dirs(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeLogDirsRequest<'_> = asked.decode()?;
-        let of = |topic: &DescribableLogDirTopic<'_>| {
-            (topic.topic.to_owned(), topic.partitions.iter().copied().collect())
-        };
-        let wanted = Wanted(request.topics.map(|topics| topics.iter().map(of).collect()));
-        let form = asked.keep(Kept::LogDirs(wanted));
-        let shards: Vec<ShardId> = (0..self.identity.shards).map(ShardId).collect();
-        Ok(self.stats(asked.from, form, Question::Sizes, &shards, effects))
-    }
+pub(super) fn kafka_describe_log_dirs(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeLogDirsRequest<'_> = asked.decode()?;
+    let of = |topic: &DescribableLogDirTopic<'_>| {
+        (topic.topic.to_owned(), topic.partitions.iter().copied().collect())
+    };
+    let wanted = Wanted(request.topics.map(|topics| topics.iter().map(of).collect()));
+    let form = asked.keep(Kept::LogDirs(wanted));
+    let shards: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    Ok(host.stats(asked.from, form, Question::Sizes, &shards, effects))
+}
 
-    /// The shards have told how much they keep.
-    pub(super) fn answer_sizes(
-        &mut self,
-        key: AnswerKey,
-        (version, correlation_id): (i16, i32),
-        wanted: Wanted,
-        mut sizes: Vec<(PartitionId, u64)>,
-    ) {
-        sizes.sort_unstable();
-        self.answer_list(key, version, correlation_id, Told { wanted, walk: TopicWalk::new(), sizes });
-    }
+/// The shards have told how much they keep.
+pub(super) fn answer_sizes(
+    host: &mut ShardHost,
+    key: AnswerKey,
+    (version, correlation_id): (i16, i32),
+    wanted: Wanted,
+    mut sizes: Vec<(PartitionId, u64)>,
+) {
+    sizes.sort_unstable();
+    answer_list(host, key, version, correlation_id, Told { wanted, walk: TopicWalk::new(), sizes });
 }
 
 #[cfg(test)]

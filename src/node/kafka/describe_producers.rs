@@ -9,8 +9,11 @@ use ringmain_wire::kafka::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 
+use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
 use super::form::Kept;
+use super::respond;
+use super::topics::asked_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::partition_tasks::{PartitionTask, ProducerTold, TaskDone, TaskResult};
@@ -18,33 +21,31 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_describe_producers(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeProducersRequest<'_> = asked.decode()?;
-        // One that stands there twice is answered once: an answer is far longer than the question.
-        let mut answered = BTreeSet::new();
-        let mut topics = Topics::new(request.topics.iter().map(|topic| {
-            let indexes = topic.partition_indexes.iter().copied();
-            let indexes = indexes.filter(|&index| answered.insert((topic.name, index)));
-            self.asked_topic(asked, topic.name, indexes.collect())
-        }));
-        // `kafka-transactions find-hanging --broker-id` asks for all copies of a node.
-        self.refuse_led_elsewhere_unless(asked.from, &mut topics, |id| {
-            self.catalog.has_copy(self.identity.node, id)
-        });
-        let partitions =
-            topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
-        let tasks = topics.accepted(partitions.map(|id| (id, PartitionTask::TellProducers)));
-        if tasks.is_empty() {
-            return Ok(self.respond(asked, &topics.producers(Vec::new())));
-        }
-        let form = asked.keep(Kept::DescribeProducers(topics));
-        Ok(self.do_tasks(asked.from, form, tasks, effects))
+pub(super) fn kafka_describe_producers(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeProducersRequest<'_> = asked.decode()?;
+    // One that stands there twice is answered once: an answer is far longer than the question.
+    let mut answered = BTreeSet::new();
+    let mut topics = Topics::new(request.topics.iter().map(|topic| {
+        let indexes = topic.partition_indexes.iter().copied();
+        let indexes = indexes.filter(|&index| answered.insert((topic.name, index)));
+        asked_topic(host, asked, topic.name, indexes.collect())
+    }));
+    // `kafka-transactions find-hanging --broker-id` asks for all copies of a node.
+    refuse_led_elsewhere_unless(host, asked.from, &mut topics, |id| {
+        host.state.catalog.has_copy(host.state.identity.node, id)
+    });
+    let partitions =
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
+    let tasks = topics.accepted(partitions.map(|id| (id, PartitionTask::TellProducers)));
+    if tasks.is_empty() {
+        return Ok(respond(&mut host.clients, asked, &topics.producers(Vec::new())));
     }
+    let form = asked.keep(Kept::DescribeProducers(topics));
+    Ok(host.do_tasks(asked.from, form, tasks, effects))
 }
 
 impl Topics {

@@ -10,88 +10,93 @@ use ringmain_wire::kafka::describe_quorum::{
 };
 use ringmain_wire::native::cluster::ReplicaStatus;
 
+use super::brokers::brokers;
 use super::brokers::{Broker, Brokers, broker_id};
 use super::form::Kept;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, MetadataLog, Question};
 
 /// Kafka's name of the log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-impl ShardHost {
-    pub(super) fn kafka_describe_quorum(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeQuorumRequest<'_> = asked.decode()?;
-        let is_wanted = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
-            && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
-        if !is_wanted {
-            let response = DescribeQuorumResponse {
-                error_code: KafkaError::InvalidRequest,
-                error_message: Some(
-                    format!("there is one quorum: that of partition 0 of {METADATA_TOPIC}").into(),
-                ),
-                ..Default::default()
-            };
-            return Ok(self.respond(asked, &response));
-        }
-        let form = asked.keep(Kept::Quorum(self.brokers(asked.from)));
-        Ok(self.stats(asked.from, form, Question::Quorum, &[ShardId(0)], effects))
+pub(super) fn kafka_describe_quorum(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeQuorumRequest<'_> = asked.decode()?;
+    let is_wanted = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
+        && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
+    if !is_wanted {
+        let response = DescribeQuorumResponse {
+            error_code: KafkaError::InvalidRequest,
+            error_message: Some(
+                format!("there is one quorum: that of partition 0 of {METADATA_TOPIC}").into(),
+            ),
+            ..Default::default()
+        };
+        return Ok(respond(&mut host.clients, asked, &response));
     }
+    let form = asked.keep(Kept::Quorum(brokers(host, asked.from)));
+    Ok(host.stats(asked.from, form, Question::Quorum, &[ShardId(0)], effects))
+}
 
-    /// Shard 0 and the other nodes have told how the log stands.
-    pub(super) fn quorum(&self, brokers: &Brokers, log: &MetadataLog) -> DescribeQuorumResponse<'static> {
-        let members = self.nodes_with(PartitionId::METADATA);
-        let (leader, epoch) = self.leader_among(PartitionId::METADATA, &members);
-        // Without a cluster, or while nobody leads, nothing is told but who has a copy.
-        let unheard = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
-        let known = log.replicas.iter().max_by_key(|replicas| replicas.leader_epoch);
-        let replicas = match known {
-            Some(known) => known.replicas.clone(),
-            None => members.iter().copied().map(unheard).collect(),
-        };
-        let state = |replica: &ReplicaStatus| ReplicaState {
-            replica_id: broker_id(replica.node),
-            log_end_offset: if replica.lag < 0 { -1 } else { (log.end.get() - replica.lag).max(0) },
-            last_fetch_timestamp: -1,
-            last_caught_up_timestamp: -1,
-            ..Default::default()
-        };
-        let votes = |replica: &&ReplicaStatus| {
-            members.is_empty() || self.catalog.voters().any(|voter| voter.node == replica.node)
-        };
-        let partition = PartitionData {
-            leader_id: leader.map_or(-1, broker_id),
-            leader_epoch: known.map_or(epoch, |known| known.leader_epoch).get(),
-            high_watermark: log.high_watermark.get(),
-            current_voters: replicas.iter().filter(votes).map(state).collect(),
-            observers: replicas.iter().filter(|replica| !votes(replica)).map(state).collect(),
-            ..Default::default()
-        };
-        let listener = |broker: &Broker| Listener {
-            name: Cow::Borrowed("PLAINTEXT"),
-            host: Cow::Owned(broker.host.clone().into_owned()),
-            port: u16::try_from(broker.port).unwrap_or_default(),
-        };
-        let node = |broker: &Broker| Node { node_id: broker.id, listeners: vec![listener(broker)] };
-        DescribeQuorumResponse {
-            topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions: vec![partition] }],
-            nodes: brokers.iter().map(node).collect(),
-            ..Default::default()
-        }
+/// Shard 0 and the other nodes have told how the log stands.
+pub(super) fn quorum(
+    shard_state: &ShardState,
+    brokers: &Brokers,
+    log: &MetadataLog,
+) -> DescribeQuorumResponse<'static> {
+    let members = shard_state.nodes_with(PartitionId::METADATA);
+    let (leader, epoch) = shard_state.leader_among(PartitionId::METADATA, &members);
+    // Without a cluster, or while nobody leads, nothing is told but who has a copy.
+    let unheard = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
+    let known = log.replicas.iter().max_by_key(|replicas| replicas.leader_epoch);
+    let replicas = match known {
+        Some(known) => known.replicas.clone(),
+        None => members.iter().copied().map(unheard).collect(),
+    };
+    let state = |replica: &ReplicaStatus| ReplicaState {
+        replica_id: broker_id(replica.node),
+        log_end_offset: if replica.lag < 0 { -1 } else { (log.end.get() - replica.lag).max(0) },
+        last_fetch_timestamp: -1,
+        last_caught_up_timestamp: -1,
+        ..Default::default()
+    };
+    let votes = |replica: &&ReplicaStatus| {
+        members.is_empty() || shard_state.catalog.voters().any(|voter| voter.node == replica.node)
+    };
+    let partition = PartitionData {
+        leader_id: leader.map_or(-1, broker_id),
+        leader_epoch: known.map_or(epoch, |known| known.leader_epoch).get(),
+        high_watermark: log.high_watermark.get(),
+        current_voters: replicas.iter().filter(votes).map(state).collect(),
+        observers: replicas.iter().filter(|replica| !votes(replica)).map(state).collect(),
+        ..Default::default()
+    };
+    let listener = |broker: &Broker| Listener {
+        name: Cow::Borrowed("PLAINTEXT"),
+        host: Cow::Owned(broker.host.clone().into_owned()),
+        port: u16::try_from(broker.port).unwrap_or_default(),
+    };
+    let node = |broker: &Broker| Node { node_id: broker.id, listeners: vec![listener(broker)] };
+    DescribeQuorumResponse {
+        topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions: vec![partition] }],
+        nodes: brokers.iter().map(node).collect(),
+        ..Default::default()
     }
+}
 
-    /// How the metadata log stands, on shard 0.
-    pub(crate) fn metadata_log(&self) -> MetadataLog {
-        let log = self.store.partition(PartitionId::METADATA);
-        let (end, high_watermark) =
-            log.map_or((Offset::ZERO, Offset::ZERO), |log| (log.end(), log.high_watermark()));
-        MetadataLog { end, high_watermark, replicas: self.replicas_here(PartitionId::METADATA.topic) }
-    }
+/// How the metadata log stands, on shard 0.
+pub(crate) fn metadata_log(state: &ShardState) -> MetadataLog {
+    let log = state.store.partition(PartitionId::METADATA);
+    let (end, high_watermark) =
+        log.map_or((Offset::ZERO, Offset::ZERO), |log| (log.end(), log.high_watermark()));
+    MetadataLog { end, high_watermark, replicas: state.replicas_here(PartitionId::METADATA.topic) }
 }
 
 #[cfg(test)]

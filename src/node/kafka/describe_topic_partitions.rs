@@ -16,11 +16,18 @@ use ringmain_wire::kafka::describe_topic_partitions::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 
 use super::brokers::Brokers;
+use super::brokers::brokers;
+use super::brokers::place_of;
+use super::long_lists::respond_with_list;
 use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::metadata::missing_topic;
+use super::needs::is_topic_permitted;
+use super::sight::sight;
 use super::topics::{DENIED, NO_TOPIC};
 use super::{Asked, Closing};
 use crate::cluster::knowledge::Knowledge;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
@@ -28,57 +35,55 @@ use crate::host::requester::Requester;
 /// Most partitions of one answer (`max.request.partition.size.limit`).
 const PARTITIONS_MAX: u32 = 2_000;
 
-impl ShardHost {
-    pub(super) fn kafka_describe_topic_partitions(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeTopicPartitionsRequest<'_> = asked.decode()?;
-        let is_for_all = request.topics.is_empty();
-        if is_for_all && self.must_wait_for_topics(asked.now.mono, asked.from.connection) {
-            return Ok(Flow::Wait);
-        }
-        let (first_name, first_partition) = match &request.cursor {
-            Some(cursor) => (cursor.topic_name, u32::try_from(cursor.partition_index).unwrap_or(0)),
-            None => ("", 0),
-        };
-        let names = request.topics.iter().map(|topic| topic.name).filter(|&name| name >= first_name);
-        let names: Option<BTreeSet<String>> = (!is_for_all).then(|| names.map(str::to_owned).collect());
-        let denied =
-            names.iter().flatten().filter(|name| !self.is_topic_permitted(asked, name)).cloned().collect();
-        let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
-        let told = Told {
-            from: asked.from.clone(),
-            names,
-            denied,
-            first: (first_name.to_owned(), first_partition),
-            walk: TopicWalk::from(first_name.to_owned()),
-            partitions_left: partitions_left.clamp(1, PARTITIONS_MAX),
-            next: None,
-            brokers: self.brokers(asked.from),
-        };
-        Ok(self.respond_with_list(asked, told))
+pub(super) fn kafka_describe_topic_partitions(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeTopicPartitionsRequest<'_> = asked.decode()?;
+    let is_for_all = request.topics.is_empty();
+    if is_for_all && host.state.must_wait_for_topics(asked.now.mono, asked.from.connection) {
+        return Ok(Flow::Wait);
     }
+    let (first_name, first_partition) = match &request.cursor {
+        Some(cursor) => (cursor.topic_name, u32::try_from(cursor.partition_index).unwrap_or(0)),
+        None => ("", 0),
+    };
+    let names = request.topics.iter().map(|topic| topic.name).filter(|&name| name >= first_name);
+    let names: Option<BTreeSet<String>> = (!is_for_all).then(|| names.map(str::to_owned).collect());
+    let denied =
+        names.iter().flatten().filter(|name| !is_topic_permitted(host, asked, name)).cloned().collect();
+    let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
+    let told = Told {
+        from: asked.from.clone(),
+        names,
+        denied,
+        first: (first_name.to_owned(), first_partition),
+        walk: TopicWalk::from(first_name.to_owned()),
+        partitions_left: partitions_left.clamp(1, PARTITIONS_MAX),
+        next: None,
+        brokers: brokers(host, asked.from),
+    };
+    Ok(respond_with_list(host, asked, told))
+}
 
-    fn described_partition(
-        &self,
-        topic: &Topic,
-        id: PartitionId,
-        brokers: &Brokers,
-    ) -> DescribeTopicPartitionsResponsePartition {
-        let place = self.place_of(topic, id, brokers);
-        DescribeTopicPartitionsResponsePartition {
-            error_code: place.error(),
-            partition_index: id.index.get().cast_signed(),
-            leader_id: place.leader_id,
-            leader_epoch: place.leader_epoch,
-            replica_nodes: place.replicas,
-            isr_nodes: place.live,
-            offline_replicas: place.offline,
-            eligible_leader_replicas: Some(Vec::new()),
-            last_known_elr: Some(Vec::new()),
-        }
+fn described_partition(
+    state: &ShardState,
+    topic: &Topic,
+    id: PartitionId,
+    brokers: &Brokers,
+) -> DescribeTopicPartitionsResponsePartition {
+    let place = place_of(state, topic, id, brokers);
+    DescribeTopicPartitionsResponsePartition {
+        error_code: place.error(),
+        partition_index: id.index.get().cast_signed(),
+        leader_id: place.leader_id,
+        leader_epoch: place.leader_epoch,
+        replica_nodes: place.replicas,
+        isr_nodes: place.live,
+        offline_replicas: place.offline,
+        eligible_leader_replicas: Some(Vec::new()),
+        last_known_elr: Some(Vec::new()),
     }
 }
 
@@ -107,11 +112,11 @@ impl LongList for Told {
         let name = match &mut self.names {
             _ if self.next.is_some() => None,
             Some(names) => names.pop_first(),
-            None => self.walk.next(&host.catalog).map(|topic| topic.name.clone()),
+            None => self.walk.next(&host.state.catalog).map(|topic| topic.name.clone()),
         };
         let Some(name) = name else { return false };
         left.spend(1);
-        let sight = host.sight(&self.from);
+        let sight = sight(host, &self.from);
         if self.names.is_none() && !sight.shows_topic(&name) {
             return true;
         }
@@ -127,7 +132,7 @@ impl LongList for Told {
         let topic_authorized_operations = sight.operations(Resource::topic(&name));
         let Some(topic) = host.topic_named(&name) else {
             told.push(&DescribeTopicPartitionsResponseTopic {
-                error_code: host.missing_topic(&name, None),
+                error_code: missing_topic(host, &name, None),
                 name: Some(Cow::Owned(name)),
                 topic_authorized_operations,
                 ..Default::default()
@@ -139,13 +144,15 @@ impl LongList for Told {
         if count > 0 || first == 0 && self.partitions_left > 0 {
             left.spend(count as usize / PARTITIONS_A_STEP);
             let described = topic.partition_ids().skip(first as usize).take(count as usize);
-            let is_recent = host.knowledge() == Knowledge::Recent;
+            let is_recent = host.state.knowledge() == Knowledge::Recent;
             told.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: KafkaError::None,
                 name: Some(Cow::Borrowed(&topic.name)),
                 topic_id: if is_recent { topic.id } else { NO_TOPIC },
                 is_internal: topic.is_internal(),
-                partitions: described.map(|id| host.described_partition(topic, id, &self.brokers)).collect(),
+                partitions: described
+                    .map(|id| described_partition(&host.state, topic, id, &self.brokers))
+                    .collect(),
                 topic_authorized_operations,
             });
         }

@@ -11,6 +11,7 @@ use ringmain_wire::native::transactions::{TransactionDescription, TransactionTop
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::form::Kept;
+use super::needs::is_permitted;
 use super::transactions::{ID_DENIED, code_of};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -18,27 +19,25 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Reach;
 
-impl ShardHost {
-    pub(super) fn kafka_describe_transactions(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeTransactionsRequest<'_> = asked.decode()?;
-        // One that stands there twice is answered once: an answer may be far longer than the question.
-        let mut answered = BTreeSet::new();
-        let ids = request.transactional_ids.into_iter().filter(|id| answered.insert(*id));
-        let (mut kept, mut questions) = (Vec::new(), Vec::new());
-        for id in ids {
-            kept.push(id.to_owned());
-            questions.push(if self.is_permitted(asked, Resource::transactional_id(id)) {
-                self.address(Reach::Node, id, Wish::Describe)
-            } else {
-                Err(Answer::Described(Vec::new()))
-            });
-        }
-        Ok(self.ask_transactions(asked.from, asked.keep(Kept::DescribeTransactions(kept)), questions, None))
+pub(super) fn kafka_describe_transactions(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeTransactionsRequest<'_> = asked.decode()?;
+    // One that stands there twice is answered once: an answer may be far longer than the question.
+    let mut answered = BTreeSet::new();
+    let ids = request.transactional_ids.into_iter().filter(|id| answered.insert(*id));
+    let (mut kept, mut questions) = (Vec::new(), Vec::new());
+    for id in ids {
+        kept.push(id.to_owned());
+        questions.push(if is_permitted(host, asked, Resource::transactional_id(id)) {
+            host.address(Reach::Node, id, Wish::Describe)
+        } else {
+            Err(Answer::Described(Vec::new()))
+        });
     }
+    Ok(host.ask_transactions(asked.from, asked.keep(Kept::DescribeTransactions(kept)), questions, None))
 }
 
 /// Of an id that the client may not know of, nothing is described.

@@ -15,10 +15,13 @@ use ringmain_wire::kafka::elect_leaders::{
 };
 
 use super::errors::Refused;
+use super::errors::unless_known_elsewhere;
 use super::form::{Form, Kept};
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
+use crate::host::components::ShardState;
 use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -61,132 +64,130 @@ pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Cl
     });
     let replica_election_results = results.collect();
     let response = ElectLeadersResponse { error_code: code, replica_election_results, ..Default::default() };
-    Ok(host.respond(asked, &response))
+    Ok(respond(&mut host.clients, asked, &response))
 }
 
-impl ShardHost {
-    pub(super) fn kafka_elect_leaders(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ElectLeadersRequest<'_> = asked.decode()?;
-        let election = |topic: &str, index| (index, self.election(topic, index, request.election_type));
-        let mut outcomes = Outcomes::new();
-        match &request.topic_partitions {
-            Some(topics) => {
-                for topic in topics {
-                    let asked = topic.partitions.iter().map(|&index| election(topic.topic, index));
-                    outcomes.entry(topic.topic.to_owned()).or_default().extend(asked);
-                }
+pub(super) fn kafka_elect_leaders(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ElectLeadersRequest<'_> = asked.decode()?;
+    let election = |topic: &str, index| (index, election(&host.state, topic, index, request.election_type));
+    let mut outcomes = Outcomes::new();
+    match &request.topic_partitions {
+        Some(topics) => {
+            for topic in topics {
+                let asked = topic.partitions.iter().map(|&index| election(topic.topic, index));
+                outcomes.entry(topic.topic.to_owned()).or_default().extend(asked);
             }
-            // Of all partitions only those are told for which something was to be done.
-            None => {
-                for topic in self.catalog.topics() {
-                    let mut all: Vec<_> = (0..topic.partitions.cast_signed())
-                        .map(|index| election(&topic.name, index))
-                        .collect();
-                    all.retain(|(_, outcome)| {
-                        !outcome.as_ref().is_err_and(|refused| refused.code == KafkaError::ElectionNotNeeded)
-                    });
-                    if !all.is_empty() {
-                        outcomes.insert(topic.name.clone(), all);
-                    }
+        }
+        // Of all partitions only those are told for which something was to be done.
+        None => {
+            for topic in host.state.catalog.topics() {
+                let mut all: Vec<_> =
+                    (0..topic.partitions.cast_signed()).map(|index| election(&topic.name, index)).collect();
+                all.retain(|(_, outcome)| {
+                    !outcome.as_ref().is_err_and(|refused| refused.code == KafkaError::ElectionNotNeeded)
+                });
+                if !all.is_empty() {
+                    outcomes.insert(topic.name.clone(), all);
                 }
             }
         }
-        let partitions: Vec<PartitionId> = awaited(&outcomes).collect();
-        if partitions.is_empty() {
-            return Ok(self.respond(asked, &self.elected(outcomes)));
-        }
-        let Some(connection) = self.connections.get_mut(&asked.from.connection) else {
-            return Ok(Flow::Next);
-        };
-        let (key, form) = (connection.reserve_answer(), asked.form(Kept::Nothing));
-        let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-        let change = PendingChange::begin(self, asked.from, || {
-            let names = partitions.iter().map(|&id| self.catalog.name_of(id));
-            Some(Description::list("preferred leaders elected".to_owned(), names))
-        });
-        self.growth.electing.push(Electing {
-            key,
-            form,
-            outcomes,
-            change,
-            until: asked.now.mono + timeout.min(ELECTED_WITHIN),
-        });
-        self.ask_to_give_way(&partitions);
-        Ok(Flow::Next)
     }
+    let partitions: Vec<PartitionId> = awaited(&outcomes).collect();
+    if partitions.is_empty() {
+        return Ok(respond(&mut host.clients, asked, &elect_leaders_response(&host.state, outcomes)));
+    }
+    let Some(connection) = host.clients.connections.get_mut(&asked.from.connection) else {
+        return Ok(Flow::Next);
+    };
+    let (key, form) = (connection.reserve_answer(), asked.form(Kept::Nothing));
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let change = PendingChange::begin(host, asked.from, || {
+        let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
+        Some(Description::list("preferred leaders elected".to_owned(), names))
+    });
+    host.state.growth.electing.push(Electing {
+        key,
+        form,
+        outcomes,
+        change,
+        until: asked.now.mono + timeout.min(ELECTED_WITHIN),
+    });
+    host.ask_to_give_way(&partitions);
+    Ok(Flow::Next)
+}
 
-    /// Answers who has waited, when the others lead or time is up.
-    pub(crate) fn poll_electing(&mut self, now: Mono) {
-        for electing in core::mem::take(&mut self.growth.electing) {
-            let is_waiting = awaited(&electing.outcomes).any(|id| !self.is_led_by_first(id));
-            if is_waiting && now < electing.until && self.life.is_serving() {
-                self.growth.electing.push(electing);
-            } else {
-                // A leader that has not handed over yet may still do so.
-                let outcome = |id| if self.is_led_by_first(id) { Outcome::Done } else { Outcome::Unknown };
-                let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
-                self.audit.finish_each(electing.change, elected);
-                let bytes = electing.form.encode(&self.elected(electing.outcomes));
-                self.answer_own(electing.key, bytes);
-            }
+/// Answers who has waited, when the others lead or time is up.
+pub(crate) fn poll_electing(host: &mut ShardHost, now: Mono) {
+    for electing in core::mem::take(&mut host.state.growth.electing) {
+        let is_waiting = awaited(&electing.outcomes).any(|id| !is_led_by_first(&host.state, id));
+        if is_waiting && now < electing.until && host.life.is_serving() {
+            host.state.growth.electing.push(electing);
+        } else {
+            // A leader that has not handed over yet may still do so.
+            let outcome =
+                |id| if is_led_by_first(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
+            let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
+            host.access.audit.finish_each(electing.change, elected);
+            let bytes = electing.form.encode(&elect_leaders_response(&host.state, electing.outcomes));
+            host.clients.answer_own(electing.key, bytes);
         }
     }
+}
 
-    fn is_led_by_first(&self, id: PartitionId) -> bool {
-        let first = self.catalog.target(id).first().copied().unwrap_or(self.identity.node);
-        self.known_leader(id).0 == Some(first)
+fn is_led_by_first(state: &ShardState, id: PartitionId) -> bool {
+    let first = state.catalog.target(id).first().copied().unwrap_or(state.identity.node);
+    state.known_leader(id).0 == Some(first)
+}
+
+fn election(state: &ShardState, topic: &str, partition_id: i32, kind: i8) -> Result<PartitionId, Refused> {
+    let known = state.catalog.by_name(topic);
+    let id = known.map(|topic| PartitionId::new(topic.id, PartitionIndex(partition_id.cast_unsigned())));
+    let Some(id) = id.filter(|&id| state.catalog.topic_of(id).is_some()) else {
+        // Without the name: it can have 32 KiB, and stand in front of 100,000 partitions.
+        let message = "This server does not host this topic-partition.";
+        return Err(unless_known_elsewhere(
+            state,
+            Refused::new(KafkaError::UnknownTopicOrPartition, message),
+        ));
+    };
+    if is_led_by_first(state, id) || kind != PREFERRED && state.known_leader(id).0.is_some() {
+        return Err(Refused::new(
+            KafkaError::ElectionNotNeeded,
+            "Leader election not needed for topic partition.",
+        ));
     }
-
-    fn election(&self, topic: &str, partition_id: i32, kind: i8) -> Result<PartitionId, Refused> {
-        let known = self.catalog.by_name(topic);
-        let id = known.map(|topic| PartitionId::new(topic.id, PartitionIndex(partition_id.cast_unsigned())));
-        let Some(id) = id.filter(|&id| self.catalog.topic_of(id).is_some()) else {
-            // Without the name: it can have 32 KiB, and stand in front of 100,000 partitions.
-            let message = "This server does not host this topic-partition.";
-            return Err(
-                self.unless_known_elsewhere(Refused::new(KafkaError::UnknownTopicOrPartition, message))
-            );
-        };
-        if self.is_led_by_first(id) || kind != PREFERRED && self.known_leader(id).0.is_some() {
-            return Err(Refused::new(
-                KafkaError::ElectionNotNeeded,
-                "Leader election not needed for topic partition.",
-            ));
-        }
-        if kind != PREFERRED {
-            let message =
-                "A partition goes on without most of its copies only with `ringmain cluster recover`.";
-            return Err(Refused::new(KafkaError::EligibleLeadersNotAvailable, message));
-        }
-        Ok(id)
+    if kind != PREFERRED {
+        let message = "A partition goes on without most of its copies only with `ringmain cluster recover`.";
+        return Err(Refused::new(KafkaError::EligibleLeadersNotAvailable, message));
     }
+    Ok(id)
+}
 
-    fn elected(&self, outcomes: Outcomes) -> ElectLeadersResponse<'static> {
-        let partition = |(partition_id, outcome): (i32, Result<PartitionId, Refused>)| {
-            let refused = match outcome {
-                Ok(id) if self.is_led_by_first(id) => None,
-                Ok(_) => Some(Refused::new(
-                    KafkaError::PreferredLeaderNotAvailable,
-                    "The preferred leader was not available.",
-                )),
-                Err(refused) => Some(refused),
-            };
-            let (code, error_message) =
-                refused.map(|Refused { code, message }| (code, Cow::Owned(message))).unzip();
-            PartitionResult { partition_id, error_code: code.unwrap_or_default(), error_message }
+fn elect_leaders_response(state: &ShardState, outcomes: Outcomes) -> ElectLeadersResponse<'static> {
+    let partition = |(partition_id, outcome): (i32, Result<PartitionId, Refused>)| {
+        let refused = match outcome {
+            Ok(id) if is_led_by_first(state, id) => None,
+            Ok(_) => Some(Refused::new(
+                KafkaError::PreferredLeaderNotAvailable,
+                "The preferred leader was not available.",
+            )),
+            Err(refused) => Some(refused),
         };
-        let topic = |(topic, partitions): (String, Vec<_>)| ReplicaElectionResult {
-            topic: Cow::Owned(topic),
-            partition_result: partitions.into_iter().map(partition).collect(),
-        };
-        ElectLeadersResponse {
-            replica_election_results: outcomes.into_iter().map(topic).collect(),
-            ..Default::default()
-        }
+        let (code, error_message) =
+            refused.map(|Refused { code, message }| (code, Cow::Owned(message))).unzip();
+        PartitionResult { partition_id, error_code: code.unwrap_or_default(), error_message }
+    };
+    let topic = |(topic, partitions): (String, Vec<_>)| ReplicaElectionResult {
+        topic: Cow::Owned(topic),
+        partition_result: partitions.into_iter().map(partition).collect(),
+    };
+    ElectLeadersResponse {
+        replica_election_results: outcomes.into_iter().map(topic).collect(),
+        ..Default::default()
     }
 }
 

@@ -5,6 +5,10 @@ use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::form::Kept;
+use super::respond;
+use super::transactions::check_versions;
+use super::transactions::kafka_ask_transaction;
+use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, VERSION_OF_FENCING, code_of, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -15,23 +19,24 @@ use crate::transactions::Reach;
 /// From this version on each transaction has an epoch of its own (KIP-890).
 pub(super) const VERSION_OF_EPOCHS: i16 = 5;
 
-impl ShardHost {
-    pub(super) fn kafka_end_txn(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } =
-            asked.decode()?;
-        self.check_versions(asked)?;
-        if !self.may_transact(asked, id) {
-            return Ok(self.respond(asked, &EndTxnResponse { error_code: ID_DENIED, ..Default::default() }));
-        }
-        let (holder, raises_epoch) =
-            (incarnation(producer_id, producer_epoch), asked.header.version >= VERSION_OF_EPOCHS);
-        let question = self.address(Reach::Node, id, Wish::End { holder, commits: committed, raises_epoch });
-        Ok(self.kafka_ask_transaction(asked, Kept::EndTxn, question))
+pub(super) fn kafka_end_txn(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = asked.decode()?;
+    check_versions(host, asked)?;
+    if !may_transact(host, asked, id) {
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &EndTxnResponse { error_code: ID_DENIED, ..Default::default() },
+        ));
     }
+    let (holder, raises_epoch) =
+        (incarnation(producer_id, producer_epoch), asked.header.version >= VERSION_OF_EPOCHS);
+    let question = host.address(Reach::Node, id, Wish::End { holder, commits: committed, raises_epoch });
+    Ok(kafka_ask_transaction(host, asked, Kept::EndTxn, question))
 }
 
 pub(super) fn response(version: i16, answer: &Answer) -> EndTxnResponse {

@@ -6,7 +6,7 @@ use ringmain_metadata::controller::Command;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mutations::Mutations;
 
 /// The code that makes a client do what the reason calls for.
@@ -86,30 +86,27 @@ impl Refused {
     }
 }
 
-impl ShardHost {
-    /// The command for what is wanted of a topic, unless that is refused: already, or now for its client's quota.
-    pub(super) fn admit_topic<T: Clone>(
-        &self,
-        mutations: &mut Mutations,
-        wanted: &mut Result<T, Refused>,
-        command: impl FnOnce(T) -> Command,
-    ) -> Option<Command> {
-        let command = command(wanted.as_ref().ok()?.clone());
-        if mutations.admit(&self.catalog, &command) {
-            return Some(command);
-        }
-        *wanted = Err(Refused::throttled());
-        None
+/// The command for what is wanted of a topic, unless that is refused: already, or now for its client's quota.
+pub(super) fn admit_topic<T: Clone>(
+    state: &ShardState,
+    mutations: &mut Mutations,
+    wanted: &mut Result<T, Refused>,
+    command: impl FnOnce(T) -> Command,
+) -> Option<Command> {
+    let command = command(wanted.as_ref().ok()?.clone());
+    if mutations.admit(&state.catalog, &command) {
+        return Some(command);
     }
+    *wanted = Err(Refused::throttled());
+    None
+}
 
-    /// Why a topic is not changed: not because it is not known here, where the controller may know it. Clients look for that one then.
-    pub(super) fn unless_known_elsewhere(&self, refused: Refused) -> Refused {
-        let is_unknown =
-            matches!(refused.code, KafkaError::UnknownTopicOrPartition | KafkaError::UnknownTopicId);
-        match self.refuse_to_judge() {
-            Some(refusal) if is_unknown => Refused::new(code_of_decision(refusal.reason), refusal.message),
-            _ => refused,
-        }
+/// Why a topic is not changed: not because it is not known here, where the controller may know it. Clients look for that one then.
+pub(super) fn unless_known_elsewhere(state: &ShardState, refused: Refused) -> Refused {
+    let is_unknown = matches!(refused.code, KafkaError::UnknownTopicOrPartition | KafkaError::UnknownTopicId);
+    match state.refuse_to_judge() {
+        Some(refusal) if is_unknown => Refused::new(code_of_decision(refusal.reason), refusal.message),
+        _ => refused,
     }
 }
 

@@ -11,21 +11,21 @@ use super::Closing;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    /// Whether a request has to wait for this node's metadata.
-    ///
-    /// # Errors
-    /// When waiting is of no use.
-    pub(super) fn fence_kafka(&mut self, now: Mono, from: &Requester, api: Api) -> Result<bool, Closing> {
-        self.note_request_time(now);
-        // These send a client on to other brokers. Without a lease they create no topic, and name none that may be deleted.
-        let is_about_brokers = matches!(api, Api::Metadata | Api::DescribeCluster | Api::DescribeQuorum);
-        if !self.is_fenced()
-            || api == Api::ApiVersions
-            || is_about_brokers && self.judge().is_without_logins()
-        {
-            return Ok(false);
-        }
-        self.must_wait_for_names(now, from.connection).then_some(true).ok_or(Closing::Fenced)
+/// Whether a request has to wait for this node's metadata.
+///
+/// # Errors
+/// When waiting is of no use.
+pub(super) fn fence_kafka(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    api: Api,
+) -> Result<bool, Closing> {
+    host.state.note_request_time(now);
+    // These send a client on to other brokers. Without a lease they create no topic, and name none that may be deleted.
+    let is_about_brokers = matches!(api, Api::Metadata | Api::DescribeCluster | Api::DescribeQuorum);
+    if !host.is_fenced() || api == Api::ApiVersions || is_about_brokers && host.judge().is_without_logins() {
+        return Ok(false);
     }
+    host.state.must_wait_for_names(now, from.connection).then_some(true).ok_or(Closing::Fenced)
 }

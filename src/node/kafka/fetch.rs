@@ -14,9 +14,15 @@ use ringmain_wire::kafka::fetch::{
 use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 
 use super::brokers::Broker;
+use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
 use super::form::Kept;
 use super::nearest::Server;
+use super::nearest::choose_servers;
+use super::nearest::is_near;
+use super::respond;
+use super::topics::asked_topic;
+use super::topics::asked_topic_id;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
@@ -32,63 +38,67 @@ pub(super) const fn isolation(level: i8) -> Isolation {
     if level == 1 { Isolation::Stable } else { Isolation::Uncommitted }
 }
 
-impl ShardHost {
-    pub(super) fn kafka_fetch(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        if !self.may_fetch(asked.from.connection) {
-            return Ok(Flow::Wait);
-        }
-        let request: KafkaRequest<'_> = asked.decode()?;
-        if request.session_id != 0 {
-            // There are no sessions (KIP-227): who is told so sends all its partitions each time.
-            let error_code = KafkaError::FetchSessionIdNotFound;
-            return Ok(self.respond(asked, &FetchResponse { error_code, ..Default::default() }));
-        }
-        let Some(quota_bytes) = self.admit_fetch(asked.now.mono, asked.from.connection) else {
-            let throttle_time_ms = self.throttle_time_ms(asked.from.connection);
-            return Ok(self.respond(asked, &FetchResponse { throttle_time_ms, ..Default::default() }));
-        };
-        let of = |topic: &FetchTopic<'_>| {
-            let partitions = topic.partitions.iter().map(|part| part.partition).collect();
-            if asked.header.version >= VERSION_WITH_IDS {
-                self.asked_topic_id(asked, topic.topic_id, partitions)
-            } else {
-                self.asked_topic(asked, topic.topic, partitions)
-            }
-        };
-        let mut topics = Topics::new(request.topics.iter().map(of));
-        self.refuse_led_elsewhere_unless(asked.from, &mut topics, |id| self.is_near(id, request.rack_id));
-        let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
-            wanted.partitions.iter().map(|part| FetchPart {
-                partition: topic.partition(part.partition),
-                offset: Offset(part.fetch_offset),
-                bytes_max: u32::try_from(part.partition_max_bytes).unwrap_or(0),
-                leader_epoch: LeaderEpoch(part.current_leader_epoch),
-                from_leader: true,
-                isolation: isolation(request.isolation_level),
-            })
-        });
-        let mut parts: Vec<FetchPart> = topics.accepted(parts);
-        topics.servers = self.choose_servers(asked.from, request.rack_id, &mut parts);
-        if parts.is_empty() {
-            return Ok(self.respond(asked, &topics.fetched(&[], false)));
-        }
-        // An error is told at once, and so is another broker.
-        let is_sent_on = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
-        let wait_max = if parts.len() < topics.partitions() || is_sent_on { 0 } else { request.max_wait_ms };
-        let wanted = FetchRequest {
-            wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
-            bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
-            bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(quota_bytes),
-            parts,
-        };
-        let committed_only = isolation(request.isolation_level) == Isolation::Stable;
-        let form = asked.keep(Kept::Fetch { topics, committed_only });
-        Ok(self.fetch(asked.now.mono, asked.from, form, wanted, effects))
+pub(super) fn kafka_fetch(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    if !host.may_fetch(asked.from.connection) {
+        return Ok(Flow::Wait);
     }
+    let request: KafkaRequest<'_> = asked.decode()?;
+    if request.session_id != 0 {
+        // There are no sessions (KIP-227): who is told so sends all its partitions each time.
+        let error_code = KafkaError::FetchSessionIdNotFound;
+        return Ok(respond(&mut host.clients, asked, &FetchResponse { error_code, ..Default::default() }));
+    }
+    let Some(quota_bytes) = host.admit_fetch(asked.now.mono, asked.from.connection) else {
+        let throttle_time_ms = host.throttle_time_ms(asked.from.connection);
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &FetchResponse { throttle_time_ms, ..Default::default() },
+        ));
+    };
+    let of = |topic: &FetchTopic<'_>| {
+        let partitions = topic.partitions.iter().map(|part| part.partition).collect();
+        if asked.header.version >= VERSION_WITH_IDS {
+            asked_topic_id(host, asked, topic.topic_id, partitions)
+        } else {
+            asked_topic(host, asked, topic.topic, partitions)
+        }
+    };
+    let mut topics = Topics::new(request.topics.iter().map(of));
+    refuse_led_elsewhere_unless(host, asked.from, &mut topics, |id| {
+        is_near(&host.state, id, request.rack_id)
+    });
+    let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
+        wanted.partitions.iter().map(|part| FetchPart {
+            partition: topic.partition(part.partition),
+            offset: Offset(part.fetch_offset),
+            bytes_max: u32::try_from(part.partition_max_bytes).unwrap_or(0),
+            leader_epoch: LeaderEpoch(part.current_leader_epoch),
+            from_leader: true,
+            isolation: isolation(request.isolation_level),
+        })
+    });
+    let mut parts: Vec<FetchPart> = topics.accepted(parts);
+    topics.servers = choose_servers(&host.state, asked.from, request.rack_id, &mut parts);
+    if parts.is_empty() {
+        return Ok(respond(&mut host.clients, asked, &topics.fetched(&[], false)));
+    }
+    // An error is told at once, and so is another broker.
+    let is_sent_on = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
+    let wait_max = if parts.len() < topics.partitions() || is_sent_on { 0 } else { request.max_wait_ms };
+    let wanted = FetchRequest {
+        wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
+        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
+        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(quota_bytes),
+        parts,
+    };
+    let committed_only = isolation(request.isolation_level) == Isolation::Stable;
+    let form = asked.keep(Kept::Fetch { topics, committed_only });
+    Ok(host.fetch(asked.now.mono, asked.from, form, wanted, effects))
 }
 
 impl Topics {

@@ -9,7 +9,10 @@ use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 
+use super::brokers::brokers;
 use super::brokers::{Broker, Brokers};
+use super::needs::is_permitted;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -21,73 +24,72 @@ const VERSION_OF_MANY: i16 = 4;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-impl ShardHost {
-    pub(super) fn kafka_find_coordinator(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: FindCoordinatorRequest<'_> = asked.decode()?;
-        let brokers = self.brokers(asked.from);
-        let mut is_unknown = false;
-        let mut find = |key: &str| match self.coordinator(asked, request.key_type, key, &brokers) {
-            Ok(Broker { id, host, port, .. }) => (*id, host.clone(), *port, KafkaError::None),
-            Err(code) => {
-                is_unknown |= code == KafkaError::CoordinatorNotAvailable;
-                (-1, "".into(), -1, code)
-            }
-        };
-        let response = if asked.header.version >= VERSION_OF_MANY {
-            let coordinator = |key: &&str| {
-                let (node_id, host, port, error_code) = find(key);
-                let key = (*key).to_owned().into();
-                Coordinator { key, node_id, host, port, error_code, error_message: None }
-            };
-            let coordinators = request.coordinator_keys.iter().map(coordinator).collect();
-            FindCoordinatorResponse { coordinators, ..Default::default() }
-        } else {
-            let (node_id, host, port, error_code) = find(request.key);
-            FindCoordinatorResponse { error_code, node_id, host, port, ..Default::default() }
-        };
-        if is_unknown && request.key_type == GROUP && self.cluster.is_some() {
-            // Who coordinates is only known once there is a log of groups.
-            self.groups.want_topic();
+pub(super) fn kafka_find_coordinator(
+    shard_host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: FindCoordinatorRequest<'_> = asked.decode()?;
+    let brokers = brokers(shard_host, asked.from);
+    let mut is_unknown = false;
+    let mut find = |key: &str| match coordinator(shard_host, asked, request.key_type, key, &brokers) {
+        Ok(Broker { id, host, port, .. }) => (*id, host.clone(), *port, KafkaError::None),
+        Err(code) => {
+            is_unknown |= code == KafkaError::CoordinatorNotAvailable;
+            (-1, "".into(), -1, code)
         }
-        if is_unknown && request.key_type == TRANSACTION && self.coordinating("").is_none() {
-            self.want_transactions_topic();
-        }
-        Ok(self.respond(asked, &response))
+    };
+    let response = if asked.header.version >= VERSION_OF_MANY {
+        let coordinator = |key: &&str| {
+            let (node_id, host, port, error_code) = find(key);
+            let key = (*key).to_owned().into();
+            Coordinator { key, node_id, host, port, error_code, error_message: None }
+        };
+        let coordinators = request.coordinator_keys.iter().map(coordinator).collect();
+        FindCoordinatorResponse { coordinators, ..Default::default() }
+    } else {
+        let (node_id, host, port, error_code) = find(request.key);
+        FindCoordinatorResponse { error_code, node_id, host, port, ..Default::default() }
+    };
+    if is_unknown && request.key_type == GROUP && shard_host.state.cluster.is_some() {
+        // Who coordinates is only known once there is a log of groups.
+        shard_host.groups.want_topic();
     }
+    if is_unknown && request.key_type == TRANSACTION && shard_host.state.coordinating("").is_none() {
+        shard_host.want_transactions_topic();
+    }
+    Ok(respond(&mut shard_host.clients, asked, &response))
+}
 
-    fn coordinator<'a>(
-        &self,
-        asked: &Asked<'_>,
-        key_type: i8,
-        key: &str,
-        brokers: &'a Brokers,
-    ) -> Result<&'a Broker, KafkaError> {
-        let this = || brokers.of(self.identity.node).ok_or(KafkaError::CoordinatorNotAvailable);
-        match key_type {
-            GROUP if !self.is_permitted(asked, Resource::group(key)) => {
-                Err(KafkaError::GroupAuthorizationFailed)
-            }
-            TRANSACTION if !self.is_permitted(asked, Resource::transactional_id(key)) => {
-                Err(KafkaError::TransactionalIdAuthorizationFailed)
-            }
-            GROUP | TRANSACTION if self.cluster.is_none() => this(),
-            GROUP => {
-                let topic = self.catalog.by_name(OFFSETS_TOPIC);
-                let leader = topic.and_then(|topic| {
-                    let index = PartitionIndex(partition_of(key, topic.partitions));
-                    self.known_leader(PartitionId::new(topic.id, index)).0
-                });
-                leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
-            }
-            TRANSACTION => {
-                let leader = self.coordinating(key).and_then(|partition| self.known_leader(partition).0);
-                leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
-            }
-            _ => Err(KafkaError::InvalidRequest),
+fn coordinator<'a>(
+    host: &ShardHost,
+    asked: &Asked<'_>,
+    key_type: i8,
+    key: &str,
+    brokers: &'a Brokers,
+) -> Result<&'a Broker, KafkaError> {
+    let this = || brokers.of(host.state.identity.node).ok_or(KafkaError::CoordinatorNotAvailable);
+    match key_type {
+        GROUP if !is_permitted(host, asked, Resource::group(key)) => {
+            Err(KafkaError::GroupAuthorizationFailed)
         }
+        TRANSACTION if !is_permitted(host, asked, Resource::transactional_id(key)) => {
+            Err(KafkaError::TransactionalIdAuthorizationFailed)
+        }
+        GROUP | TRANSACTION if host.state.cluster.is_none() => this(),
+        GROUP => {
+            let topic = host.state.catalog.by_name(OFFSETS_TOPIC);
+            let leader = topic.and_then(|topic| {
+                let index = PartitionIndex(partition_of(key, topic.partitions));
+                host.state.known_leader(PartitionId::new(topic.id, index)).0
+            });
+            leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
+        }
+        TRANSACTION => {
+            let leader =
+                host.state.coordinating(key).and_then(|partition| host.state.known_leader(partition).0);
+            leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
+        }
+        _ => Err(KafkaError::InvalidRequest),
     }
 }

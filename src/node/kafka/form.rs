@@ -13,8 +13,11 @@ use super::brokers::Brokers;
 use super::create_partitions::Raising;
 use super::create_topics::Creating;
 use super::delete_topics::Deleting;
+use super::describe_log_dirs::answer_sizes;
+use super::describe_quorum::quorum;
 use super::groups::Named;
 use super::list_groups::Filter;
+use super::long_lists::answer_list;
 use super::settings_changed::Changing;
 use super::several_groups::SeveralGroups;
 use super::topics::Topics;
@@ -157,56 +160,64 @@ impl Form {
     }
 }
 
-impl ShardHost {
-    /// Shards have told of themselves what a request asked for.
-    pub(crate) fn answer_kafka_reports(&mut self, key: AnswerKey, mut form: Form, reports: ShardReports) {
-        match form.take_kept() {
-            Kept::LogDirs(wanted) => {
-                self.answer_sizes(key, (form.version, form.correlation_id), wanted, reports.sizes);
-            }
-            Kept::Quorum(brokers) => {
-                let mut log = reports.metadata;
-                log.replicas.extend(reports.replicas);
-                let bytes = form.encode(&self.quorum(&brokers, &log));
-                self.answer_own(key, bytes);
-            }
-            kept => unreachable!("shards have nothing to tell for {kept:?}"),
+/// Shards have told of themselves what a request asked for.
+pub(crate) fn answer_kafka_reports(
+    host: &mut ShardHost,
+    key: AnswerKey,
+    mut form: Form,
+    reports: ShardReports,
+) {
+    match form.take_kept() {
+        Kept::LogDirs(wanted) => {
+            answer_sizes(host, key, (form.version, form.correlation_id), wanted, reports.sizes);
         }
+        Kept::Quorum(brokers) => {
+            let mut log = reports.metadata;
+            log.replicas.extend(reports.replicas);
+            let bytes = form.encode(&quorum(&host.state, &brokers, &log));
+            host.clients.answer_own(key, bytes);
+        }
+        kept => unreachable!("shards have nothing to tell for {kept:?}"),
     }
+}
 
-    /// The controller has decided on all that a request asked for, and every shard knows.
-    pub(crate) fn answer_kafka_decisions(&mut self, key: AnswerKey, form: Form, decisions: Vec<Decision>) {
-        let Form { version, correlation_id, kept } = form;
-        let kept = match kept {
-            Kept::Metadata(wanted) => {
-                let told = metadata_told::Told::new(self, *wanted, decisions);
-                return self.answer_list(key, version, correlation_id, told);
-            }
-            Kept::CreateTopics(creating) => {
-                return self.answer_list(key, version, correlation_id, creating.told(decisions));
-            }
-            kept => kept,
-        };
-        let form = Form { version, correlation_id, kept };
-        let throttle_time_ms = self.throttle_time_ms(key.connection);
-        let bytes = match &form.kept {
-            Kept::DeleteTopics(deleting) => {
-                form.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
-            }
-            Kept::CreatePartitions(raising) => {
-                form.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
-            }
-            Kept::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
-            Kept::IncrementalAlterConfigs(changing) => {
-                form.encode(&incremental_alter_configs::response(changing, decisions))
-            }
-            Kept::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
-            Kept::AlterUsers(changing) => form.encode(&changing.response(decisions)),
-            Kept::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
-            Kept::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
-            Kept::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
-            kept => unreachable!("no decision is asked for by {kept:?}"),
-        };
-        self.answer_own(key, bytes);
-    }
+/// The controller has decided on all that a request asked for, and every shard knows.
+pub(crate) fn answer_kafka_decisions(
+    host: &mut ShardHost,
+    key: AnswerKey,
+    form: Form,
+    decisions: Vec<Decision>,
+) {
+    let Form { version, correlation_id, kept } = form;
+    let kept = match kept {
+        Kept::Metadata(wanted) => {
+            let told = metadata_told::Told::new(host, *wanted, decisions);
+            return answer_list(host, key, version, correlation_id, told);
+        }
+        Kept::CreateTopics(creating) => {
+            return answer_list(host, key, version, correlation_id, creating.told(decisions));
+        }
+        kept => kept,
+    };
+    let form = Form { version, correlation_id, kept };
+    let throttle_time_ms = host.throttle_time_ms(key.connection);
+    let bytes = match &form.kept {
+        Kept::DeleteTopics(deleting) => {
+            form.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
+        }
+        Kept::CreatePartitions(raising) => {
+            form.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
+        }
+        Kept::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
+        Kept::IncrementalAlterConfigs(changing) => {
+            form.encode(&incremental_alter_configs::response(changing, decisions))
+        }
+        Kept::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
+        Kept::AlterUsers(changing) => form.encode(&changing.response(decisions)),
+        Kept::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
+        Kept::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
+        Kept::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
+        kept => unreachable!("no decision is asked for by {kept:?}"),
+    };
+    host.clients.answer_own(key, bytes);
 }

@@ -9,7 +9,9 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::form::{Form, Kept};
+use super::needs::is_permitted;
 use super::sight::Sight;
+use super::sight::sight;
 use super::{
     Asked, Closing, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch, sync_group,
 };
@@ -61,40 +63,38 @@ impl Named {
 /// What a coordinator says to each of several things.
 pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 
-impl ShardHost {
-    /// Asks a coordinator; the client is answered when that has answered.
-    pub(super) fn kafka_ask_group(
-        &mut self,
-        asked: &Asked<'_>,
-        kept: Kept,
-        request: Request,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let refusal = request.group().and_then(|group| self.refuse_group(asked, group));
-        self.kafka_ask_unless(refusal, asked, kept, request, effects)
-    }
+/// Asks a coordinator; the client is answered when that has answered.
+pub(super) fn kafka_ask_group(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    kept: Kept,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let refusal = request.group().and_then(|group| refuse_group(host, asked, group));
+    kafka_ask_unless(host, refusal, asked, kept, request, effects)
+}
 
-    /// Why a client hears nothing of a group.
-    pub(super) fn refuse_group(&self, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
-        (!self.is_permitted(asked, Resource::group(group))).then_some(GroupError::NotPermitted)
-    }
+/// Why a client hears nothing of a group.
+pub(super) fn refuse_group(host: &ShardHost, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
+    (!is_permitted(host, asked, Resource::group(group))).then_some(GroupError::NotPermitted)
+}
 
-    /// The same as [`kafka_ask_group`](Self::kafka_ask_group) where it is known whether the client may ask.
-    pub(super) fn kafka_ask_unless(
-        &mut self,
-        refusal: Option<GroupError>,
-        asked: &Asked<'_>,
-        kept: Kept,
-        request: Request,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let Some(refusal) = refusal else {
-            return Ok(self.ask_group(asked.now, asked.from, asked.keep(kept), request, None, effects));
-        };
-        let bytes = asked.form(kept).group_answer(request.refuse(refusal), self.sight(asked.from));
-        self.answer_at_once(asked.from.connection, bytes);
-        Ok(Flow::Next)
-    }
+/// The same as [`kafka_ask_group`](kafka_ask_group) where it is known whether the client may ask.
+pub(super) fn kafka_ask_unless(
+    host: &mut ShardHost,
+    refusal: Option<GroupError>,
+    asked: &Asked<'_>,
+    kept: Kept,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let Some(refusal) = refusal else {
+        return Ok(host.ask_group(asked.now, asked.from, asked.keep(kept), request, None, effects));
+    };
+    let bytes = asked.form(kept).group_answer(request.refuse(refusal), sight(host, asked.from));
+    host.clients.answer_at_once(asked.from.connection, bytes);
+    Ok(Flow::Next)
 }
 
 impl Form {

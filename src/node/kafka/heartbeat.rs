@@ -6,26 +6,25 @@ use ringmain_wire::kafka::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use super::form::Kept;
 use super::groups::code;
+use super::groups::kafka_ask_group;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_heartbeat(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: HeartbeatRequest<'_> = asked.decode()?;
-        let caller = Caller {
-            group: request.group_id.to_owned(),
-            member: request.member_id.to_owned(),
-            instance: request.group_instance_id.map(str::to_owned),
-            generation: request.generation_id,
-        };
-        self.kafka_ask_group(asked, Kept::Member, Request::Heartbeat(caller), effects)
-    }
+pub(super) fn kafka_heartbeat(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: HeartbeatRequest<'_> = asked.decode()?;
+    let caller = Caller {
+        group: request.group_id.to_owned(),
+        member: request.member_id.to_owned(),
+        instance: request.group_instance_id.map(str::to_owned),
+        generation: request.generation_id,
+    };
+    kafka_ask_group(host, asked, Kept::Member, Request::Heartbeat(caller), effects)
 }
 
 pub(super) fn response(result: &Result<(), GroupError>) -> HeartbeatResponse {

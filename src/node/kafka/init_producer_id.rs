@@ -10,6 +10,10 @@ use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::errors::code_of;
 use super::form::Kept;
+use super::respond;
+use super::transactions::check_versions;
+use super::transactions::kafka_ask_transaction;
+use super::transactions::may_transact;
 use super::transactions::{self, ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -22,37 +26,40 @@ const VERSION_OF_FENCING: i16 = 4;
 /// The last version of kafkajs, which does not repeat AddOffsetsToTxn. Other clients do, while the log of groups is created.
 const VERSION_OF_KAFKAJS: i16 = 1;
 
-impl ShardHost {
-    pub(super) fn kafka_init_producer_id(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: InitProducerIdRequest<'_> = asked.decode()?;
-        if let Some(id) = request.transactional_id {
-            self.check_versions(asked)?;
-            if !self.may_transact(asked, id) {
-                return Ok(self.respond(
-                    asked,
-                    &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
-                ));
-            }
-            if asked.header.version <= VERSION_OF_KAFKAJS && self.has_transactions() {
-                self.groups.want_topic();
-            }
-            let held =
-                (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
-            let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
-            let question = self.address(Reach::Node, id, Wish::Init { timeout_ms, held });
-            return Ok(self.kafka_ask_transaction(asked, Kept::ProducerId, question));
+pub(super) fn kafka_init_producer_id(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: InitProducerIdRequest<'_> = asked.decode()?;
+    if let Some(id) = request.transactional_id {
+        check_versions(host, asked)?;
+        if !may_transact(host, asked, id) {
+            return Ok(respond(
+                &mut host.clients,
+                asked,
+                &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
+            ));
         }
-        if !self.permits_producer(asked.from, &asked.header.api) {
-            let error_code = KafkaError::ClusterAuthorizationFailed;
-            return Ok(self.respond(asked, &InitProducerIdResponse { error_code, ..Default::default() }));
+        if asked.header.version <= VERSION_OF_KAFKAJS && host.state.has_transactions() {
+            host.groups.want_topic();
         }
-        // Who brings an id and wants a newer epoch of it gets a new id instead, as with Kafka.
-        Ok(self.init_producer(asked.from, asked.keep(Kept::ProducerId), effects))
+        let held =
+            (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
+        let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
+        let question = host.address(Reach::Node, id, Wish::Init { timeout_ms, held });
+        return Ok(kafka_ask_transaction(host, asked, Kept::ProducerId, question));
     }
+    if !host.permits_producer(asked.from, &asked.header.api) {
+        let error_code = KafkaError::ClusterAuthorizationFailed;
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &InitProducerIdResponse { error_code, ..Default::default() },
+        ));
+    }
+    // Who brings an id and wants a newer epoch of it gets a new id instead, as with Kafka.
+    Ok(host.init_producer(asked.from, asked.keep(Kept::ProducerId), effects))
 }
 
 pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerIdResponse {

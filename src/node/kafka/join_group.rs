@@ -10,6 +10,7 @@ use ringmain_wire::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, Join
 
 use super::form::Kept;
 use super::groups::code_of;
+use super::groups::kafka_ask_group;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -23,42 +24,40 @@ const VERSION_OF_NO_PROTOCOL: i16 = 7;
 /// From here on a leader may be told that the assignment stands (KIP-814).
 const VERSION_OF_SKIPPING: i16 = 9;
 
-impl ShardHost {
-    pub(super) fn kafka_join_group(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: JoinGroupRequest<'_> = asked.decode()?;
-        let rebalance_timeout_ms = match request.rebalance_timeout_ms {
-            // Clients of version 0 have only one of the two.
-            -1 => request.session_timeout_ms,
-            given => given,
-        };
-        // Members are counted by protocol, so each names one once.
-        let mut named = BTreeSet::new();
-        let protocols = request.protocols.iter().filter(|protocol| named.insert(protocol.name));
-        let protocols = protocols.map(|protocol| Protocol {
-            name: protocol.name.to_owned(),
-            metadata: Bytes::copy_from_slice(protocol.metadata),
-        });
-        let version = asked.header.version;
-        let join = JoinGroup {
-            group: request.group_id.to_owned(),
-            member: request.member_id.to_owned(),
-            instance: request.group_instance_id.map(str::to_owned),
-            client_id: asked.header.client_id.to_string(),
-            client_host: client_host(asked.from),
-            protocol_type: request.protocol_type.to_owned(),
-            protocols: protocols.collect(),
-            session_timeout: milliseconds(request.session_timeout_ms),
-            rebalance_timeout: milliseconds(rebalance_timeout_ms),
-            takes_member_id: version >= VERSION_OF_MEMBER_IDS,
-            can_skip_assignment: version >= VERSION_OF_SKIPPING,
-            reason: request.reason.map(str::to_owned),
-        };
-        self.kafka_ask_group(asked, Kept::Member, Request::Join(join), effects)
-    }
+pub(super) fn kafka_join_group(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: JoinGroupRequest<'_> = asked.decode()?;
+    let rebalance_timeout_ms = match request.rebalance_timeout_ms {
+        // Clients of version 0 have only one of the two.
+        -1 => request.session_timeout_ms,
+        given => given,
+    };
+    // Members are counted by protocol, so each names one once.
+    let mut named = BTreeSet::new();
+    let protocols = request.protocols.iter().filter(|protocol| named.insert(protocol.name));
+    let protocols = protocols.map(|protocol| Protocol {
+        name: protocol.name.to_owned(),
+        metadata: Bytes::copy_from_slice(protocol.metadata),
+    });
+    let version = asked.header.version;
+    let join = JoinGroup {
+        group: request.group_id.to_owned(),
+        member: request.member_id.to_owned(),
+        instance: request.group_instance_id.map(str::to_owned),
+        client_id: asked.header.client_id.to_string(),
+        client_host: client_host(asked.from),
+        protocol_type: request.protocol_type.to_owned(),
+        protocols: protocols.collect(),
+        session_timeout: milliseconds(request.session_timeout_ms),
+        rebalance_timeout: milliseconds(rebalance_timeout_ms),
+        takes_member_id: version >= VERSION_OF_MEMBER_IDS,
+        can_skip_assignment: version >= VERSION_OF_SKIPPING,
+        reason: request.reason.map(str::to_owned),
+    };
+    kafka_ask_group(host, asked, Kept::Member, Request::Join(join), effects)
 }
 
 /// A time below 0 is none, which the coordinator refuses.

@@ -5,6 +5,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 
 use super::form::Kept;
+use super::groups::kafka_ask_group;
 use super::groups::{code, codes};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -14,26 +15,24 @@ use crate::host::mail::Mail;
 /// From here on a request may name several members.
 const VERSION_OF_MANY: i16 = 3;
 
-impl ShardHost {
-    pub(super) fn kafka_leave_group(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: LeaveGroupRequest<'_> = asked.decode()?;
-        let members: Vec<Leaving> = if asked.header.version < VERSION_OF_MANY {
-            vec![Leaving { member: request.member_id.to_owned(), instance: None }]
-        } else {
-            let members = request.members.iter();
-            let leaving = members.map(|member| Leaving {
-                member: member.member_id.to_owned(),
-                instance: member.group_instance_id.map(str::to_owned),
-            });
-            leaving.collect()
-        };
-        let leave = LeaveGroup { group: request.group_id.to_owned(), members: members.clone() };
-        self.kafka_ask_group(asked, Kept::LeaveGroup(members), Request::Leave(leave), effects)
-    }
+pub(super) fn kafka_leave_group(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: LeaveGroupRequest<'_> = asked.decode()?;
+    let members: Vec<Leaving> = if asked.header.version < VERSION_OF_MANY {
+        vec![Leaving { member: request.member_id.to_owned(), instance: None }]
+    } else {
+        let members = request.members.iter();
+        let leaving = members.map(|member| Leaving {
+            member: member.member_id.to_owned(),
+            instance: member.group_instance_id.map(str::to_owned),
+        });
+        leaving.collect()
+    };
+    let leave = LeaveGroup { group: request.group_id.to_owned(), members: members.clone() };
+    kafka_ask_group(host, asked, Kept::LeaveGroup(members), Request::Leave(leave), effects)
 }
 
 pub(super) fn response<'a>(

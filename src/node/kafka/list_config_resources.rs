@@ -11,8 +11,11 @@ use ringmain_wire::kafka::list_config_resources::{
 };
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 
+use super::brokers::brokers;
 use super::describe_configs::{BROKER, GROUP, TOPIC};
 use super::long_lists::LongList;
+use super::long_lists::respond_with_list;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -23,36 +26,38 @@ const OTHERS: &[i8] = &[8, 16];
 /// From here on a request says which kinds it wants; before, it wants client metrics.
 const VERSION_OF_KINDS: i16 = 1;
 
-impl ShardHost {
-    pub(super) fn kafka_list_config_resources(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ListConfigResourcesRequest = asked.decode()?;
-        let kinds = request.resource_types;
-        let is_known = |kind: &i8| matches!(*kind, TOPIC | BROKER | GROUP) || OTHERS.contains(kind);
-        if !kinds.iter().all(is_known) {
-            let error_code = KafkaError::UnsupportedVersion;
-            return Ok(self.respond(asked, &ListConfigResourcesResponse { error_code, ..Default::default() }));
-        }
-        let is_wanted =
-            |kind| asked.header.version >= VERSION_OF_KINDS && (kinds.is_empty() || kinds.contains(&kind));
-        if is_wanted(TOPIC) && self.must_wait_for_topics(asked.now.mono, asked.from.connection) {
-            return Ok(Flow::Wait);
-        }
-        let mut others = Vec::new();
-        if is_wanted(BROKER) {
-            let brokers = self.brokers(asked.from);
-            others.extend(brokers.iter().map(|broker| resource(broker.id.to_string().into(), BROKER)));
-        }
-        if is_wanted(GROUP) {
-            let groups = self.catalog.groups_with_settings();
-            others.extend(groups.into_iter().map(|group| resource(group.to_owned().into(), GROUP)));
-        }
-        let told = Told { topics: is_wanted(TOPIC).then(TopicWalk::new), others: others.into_iter() };
-        Ok(self.respond_with_list(asked, told))
+pub(super) fn kafka_list_config_resources(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ListConfigResourcesRequest = asked.decode()?;
+    let kinds = request.resource_types;
+    let is_known = |kind: &i8| matches!(*kind, TOPIC | BROKER | GROUP) || OTHERS.contains(kind);
+    if !kinds.iter().all(is_known) {
+        let error_code = KafkaError::UnsupportedVersion;
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &ListConfigResourcesResponse { error_code, ..Default::default() },
+        ));
     }
+    let is_wanted =
+        |kind| asked.header.version >= VERSION_OF_KINDS && (kinds.is_empty() || kinds.contains(&kind));
+    if is_wanted(TOPIC) && host.state.must_wait_for_topics(asked.now.mono, asked.from.connection) {
+        return Ok(Flow::Wait);
+    }
+    let mut others = Vec::new();
+    if is_wanted(BROKER) {
+        let brokers = brokers(host, asked.from);
+        others.extend(brokers.iter().map(|broker| resource(broker.id.to_string().into(), BROKER)));
+    }
+    if is_wanted(GROUP) {
+        let groups = host.state.catalog.groups_with_settings();
+        others.extend(groups.into_iter().map(|group| resource(group.to_owned().into(), GROUP)));
+    }
+    let told = Told { topics: is_wanted(TOPIC).then(TopicWalk::new), others: others.into_iter() };
+    Ok(respond_with_list(host, asked, told))
 }
 
 /// What is left to be told.
@@ -69,7 +74,7 @@ impl LongList for Told {
 
     fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         left.spend(1);
-        let topic = self.topics.as_mut().and_then(|topics| topics.next(&host.catalog));
+        let topic = self.topics.as_mut().and_then(|topics| topics.next(&host.state.catalog));
         let topic = topic.map(|topic| resource(topic.name.as_str().into(), TOPIC));
         let next = topic.or_else(|| self.others.next());
         next.map(|next| told.push(&next)).is_some()

@@ -7,6 +7,7 @@ use ringmain_wire::kafka::{Elements, Written};
 
 use super::form::{Form, Kept};
 use super::groups::code;
+use super::groups::kafka_ask_group;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -22,22 +23,20 @@ pub(super) struct Filter {
     told: Written,
 }
 
-impl ShardHost {
-    pub(super) fn kafka_list_groups(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ListGroupsRequest<'_> = asked.decode()?;
-        let own = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
-        let filter = Filter {
-            states: own(&request.states_filter),
-            types: own(&request.types_filter),
-            told: Written::new(asked.header.api, asked.header.version),
-        };
-        let all = Request::List(ListGroups::default());
-        self.kafka_ask_group(asked, Kept::ListGroups(filter), all, effects)
-    }
+pub(super) fn kafka_list_groups(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ListGroupsRequest<'_> = asked.decode()?;
+    let own = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
+    let filter = Filter {
+        states: own(&request.states_filter),
+        types: own(&request.types_filter),
+        told: Written::new(asked.header.api, asked.header.version),
+    };
+    let all = Request::List(ListGroups::default());
+    kafka_ask_group(host, asked, Kept::ListGroups(filter), all, effects)
 }
 
 impl Form {

@@ -9,6 +9,7 @@ use ringmain_wire::kafka::list_offsets::{
 
 use super::errors::code_of;
 use super::form::Kept;
+use super::sought::seek;
 use super::sought::{Place, Sought};
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
@@ -18,14 +19,12 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_list_offsets(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        self.seek(asked, read, Kept::ListOffsets, effects)
-    }
+pub(super) fn kafka_list_offsets(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    seek(host, asked, read, Kept::ListOffsets, effects)
 }
 
 fn read(asked: &Asked<'_>) -> Result<Sought, Closing> {

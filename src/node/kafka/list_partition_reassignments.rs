@@ -12,54 +12,59 @@ use ringmain_wire::kafka::list_partition_reassignments::{
 };
 
 use super::brokers::broker_id;
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_list_partition_reassignments(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
-        if self.refuse_to_list().is_some() {
-            // Who heard that nothing moves would take the throttles away.
-            let error_code = KafkaError::NotController;
-            return Ok(
-                self.respond(asked, &ListPartitionReassignmentsResponse { error_code, ..Default::default() })
-            );
-        }
-        let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
-            topics
-                .iter()
-                .flat_map(|topic| topic.partition_indexes.iter().map(|&index| (topic.name, index)))
-                .collect()
-        });
-        let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-        for &id in self.catalog.layout().moving() {
-            let Some(topic) = self.catalog.topic_of(id) else { continue };
-            let (name, partition_index) = (topic.name.as_str(), id.index.get().cast_signed());
-            if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(name, partition_index))) {
-                continue;
-            }
-            let copies = topic.copies(id.index);
-            let but = |nodes: &[NodeId]| {
-                copies.iter().filter(|node| !nodes.contains(node)).copied().map(broker_id).collect()
-            };
-            topics.entry(name).or_default().push(OngoingPartitionReassignment {
-                partition_index,
-                replicas: but(&[]),
-                adding_replicas: but(&topic.places.settled(id.index)),
-                removing_replicas: but(&topic.places.target(id.index)),
-            });
-        }
-        let topic = |(name, partitions): (&str, _)| OngoingTopicReassignment {
-            name: Cow::Owned(name.to_owned()),
-            partitions,
-        };
-        let topics = topics.into_iter().map(topic).collect();
-        Ok(self.respond(asked, &ListPartitionReassignmentsResponse { topics, ..Default::default() }))
+pub(super) fn kafka_list_partition_reassignments(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
+    if host.state.refuse_to_list().is_some() {
+        // Who heard that nothing moves would take the throttles away.
+        let error_code = KafkaError::NotController;
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &ListPartitionReassignmentsResponse { error_code, ..Default::default() },
+        ));
     }
+    let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+        topics
+            .iter()
+            .flat_map(|topic| topic.partition_indexes.iter().map(|&index| (topic.name, index)))
+            .collect()
+    });
+    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+    for &id in host.state.catalog.layout().moving() {
+        let Some(topic) = host.state.catalog.topic_of(id) else { continue };
+        let (name, partition_index) = (topic.name.as_str(), id.index.get().cast_signed());
+        if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(name, partition_index))) {
+            continue;
+        }
+        let copies = topic.copies(id.index);
+        let but = |nodes: &[NodeId]| {
+            copies.iter().filter(|node| !nodes.contains(node)).copied().map(broker_id).collect()
+        };
+        topics.entry(name).or_default().push(OngoingPartitionReassignment {
+            partition_index,
+            replicas: but(&[]),
+            adding_replicas: but(&topic.places.settled(id.index)),
+            removing_replicas: but(&topic.places.target(id.index)),
+        });
+    }
+    let topic = |(name, partitions): (&str, _)| OngoingTopicReassignment {
+        name: Cow::Owned(name.to_owned()),
+        partitions,
+    };
+    let topics = topics.into_iter().map(topic).collect();
+    Ok(respond(
+        &mut host.clients,
+        asked,
+        &ListPartitionReassignmentsResponse { topics, ..Default::default() },
+    ))
 }

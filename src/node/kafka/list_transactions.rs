@@ -13,6 +13,7 @@ use ringmain_wire::native::transactions::{TransactionDescription, TransactionErr
 use ringmain_wire::peer::TransactionAnswer as Answer;
 
 use super::form::Kept;
+use super::respond;
 use super::transactions::code_of;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -34,35 +35,37 @@ pub(super) struct Filter {
     pattern: Option<Regex>,
 }
 
-impl ShardHost {
-    pub(super) fn kafka_list_transactions(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ListTransactionsRequest<'_> = asked.decode()?;
-        let whole =
-            |pattern| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
-        let Ok(pattern) =
-            request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(whole).transpose()
-        else {
-            let error_code = KafkaError::InvalidRegularExpression;
-            return Ok(self.respond(asked, &ListTransactionsResponse { error_code, ..Default::default() }));
-        };
-        let filter = Filter {
-            states: request.state_filters.into_iter().map(str::to_owned).collect(),
-            producers: request.producer_id_filters.into_iter().collect(),
-            open_for_ms: u64::try_from(request.duration_filter).ok(),
-            pattern,
-        };
-        let questions = self.address_all(Reach::Node, filter.open_for_ms.is_some());
-        Ok(self.ask_transactions(
-            asked.from,
-            asked.keep(Kept::ListTransactions(Box::new(filter))),
-            questions,
-            None,
-        ))
-    }
+pub(super) fn kafka_list_transactions(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ListTransactionsRequest<'_> = asked.decode()?;
+    let whole =
+        |pattern| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
+    let Ok(pattern) =
+        request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(whole).transpose()
+    else {
+        let error_code = KafkaError::InvalidRegularExpression;
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &ListTransactionsResponse { error_code, ..Default::default() },
+        ));
+    };
+    let filter = Filter {
+        states: request.state_filters.into_iter().map(str::to_owned).collect(),
+        producers: request.producer_id_filters.into_iter().collect(),
+        open_for_ms: u64::try_from(request.duration_filter).ok(),
+        pattern,
+    };
+    let questions = host.state.address_all(Reach::Node, filter.open_for_ms.is_some());
+    Ok(host.ask_transactions(
+        asked.from,
+        asked.keep(Kept::ListTransactions(Box::new(filter))),
+        questions,
+        None,
+    ))
 }
 
 impl Filter {

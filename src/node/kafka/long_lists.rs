@@ -61,23 +61,21 @@ impl<L: LongList> LongAnswer for Listing<L> {
     }
 }
 
-impl ShardHost {
-    /// Answers a request with a list.
-    pub(super) fn respond_with_list(&mut self, asked: &Asked<'_>, list: impl LongList) -> Flow {
-        let RequestHeader { version, correlation_id, .. } = asked.header;
-        self.answer_in_pieces(asked.from, Listing::new(version, correlation_id, list))
-    }
+/// Answers a request with a list.
+pub(super) fn respond_with_list(host: &mut ShardHost, asked: &Asked<'_>, list: impl LongList) -> Flow {
+    let RequestHeader { version, correlation_id, .. } = asked.header;
+    host.answer_in_pieces(asked.from, Listing::new(version, correlation_id, list))
+}
 
-    /// The same where the answer has its place already.
-    pub(super) fn answer_list(
-        &mut self,
-        key: AnswerKey,
-        version: i16,
-        correlation_id: i32,
-        list: impl LongList,
-    ) {
-        self.make_answer(key, Listing::new(version, correlation_id, list));
-    }
+/// The same where the answer has its place already.
+pub(super) fn answer_list(
+    host: &mut ShardHost,
+    key: AnswerKey,
+    version: i16,
+    correlation_id: i32,
+    list: impl LongList,
+) {
+    host.make_answer(key, Listing::new(version, correlation_id, list));
 }
 
 #[cfg(test)]
@@ -103,7 +101,7 @@ mod tests {
     /// A node with that many topics.
     fn client_of_many() -> Client {
         let mut client = Client::new(1);
-        let catalog = &mut client.node.shard_mut(0).catalog;
+        let catalog = &mut client.node.shard_mut(0).state.catalog;
         for number in 0..TOPICS {
             catalog.apply(&Change::CreateTopic {
                 id: topic_id(number),
@@ -137,7 +135,7 @@ mod tests {
         client.send(other, VERSION, &one());
         assert_eq!(names(&mut client, other), Some(vec!["topic-00007".to_owned()]));
 
-        client.node.shard_mut(0).catalog.apply(&Change::DeleteTopic { id: topic_id(TOPICS - 1) });
+        client.node.shard_mut(0).state.catalog.apply(&Change::DeleteTopic { id: topic_id(TOPICS - 1) });
         client.node.pass(Duration::ZERO);
         let told = names(&mut client, patient).expect("all of it is made");
         assert!(told.is_sorted() && told.len() == TOPICS as usize - 1, "one has gone meanwhile");
@@ -150,10 +148,10 @@ mod tests {
         let connection = client.node.connect(0, Listener::Kafka);
         client.send(connection, VERSION, &MetadataRequest { topics: None, ..Default::default() });
         let (now, host) = (client.node.now, client.node.shard_mut(0));
-        assert!(host.long_answers.bytes() > 0);
+        assert!(host.clients.long_answers.bytes() > 0);
         let mut effects = Vec::new();
         host.handle(now, Event::Closed { connection, unsent: Vec::new() }, &mut effects);
         host.finish_turn(now, &mut effects);
-        assert_eq!((host.long_answers.bytes(), host.long_answers.deadline()), (0, None));
+        assert_eq!((host.clients.long_answers.bytes(), host.clients.long_answers.deadline()), (0, None));
     }
 }

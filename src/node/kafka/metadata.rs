@@ -14,124 +14,122 @@ use ringmain_wire::kafka::metadata::MetadataRequest;
 use super::errors::code_of;
 use super::form::Kept;
 use super::metadata_told::{Topics, Wanted};
+use super::needs::is_topic_permitted;
 use super::topics::NO_TOPIC;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_metadata(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: MetadataRequest<'_> = asked.decode()?;
-        let is_for_all = |topics: &Vec<_>| asked.header.version == 0 && topics.is_empty();
-        let mut wanted = Wanted {
-            from: asked.from.clone(),
-            topics: None,
-            denied: Topics::default(),
-            topic_operations: request.include_topic_authorized_operations,
-            cluster_operations: request.include_cluster_authorized_operations,
-            created: Vec::new(),
-        };
-        if let Some(topics) = request.topics.filter(|topics| !is_for_all(topics)) {
-            let mut by = Topics::default();
-            for topic in topics {
-                match topic.name {
-                    // Java's client leaves the name empty where it asks by id.
-                    Some(name) if !name.is_empty() || topic.topic_id == NO_TOPIC => {
-                        by.names.insert(name.to_owned());
-                    }
-                    _ => drop(by.ids.insert(topic.topic_id)),
+pub(super) fn kafka_metadata(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: MetadataRequest<'_> = asked.decode()?;
+    let is_for_all = |topics: &Vec<_>| asked.header.version == 0 && topics.is_empty();
+    let mut wanted = Wanted {
+        from: asked.from.clone(),
+        topics: None,
+        denied: Topics::default(),
+        topic_operations: request.include_topic_authorized_operations,
+        cluster_operations: request.include_cluster_authorized_operations,
+        created: Vec::new(),
+    };
+    if let Some(topics) = request.topics.filter(|topics| !is_for_all(topics)) {
+        let mut by = Topics::default();
+        for topic in topics {
+            match topic.name {
+                // Java's client leaves the name empty where it asks by id.
+                Some(name) if !name.is_empty() || topic.topic_id == NO_TOPIC => {
+                    by.names.insert(name.to_owned());
                 }
+                _ => drop(by.ids.insert(topic.topic_id)),
             }
-            wanted.denied = self.take_denied(asked, &mut by);
-            if self.kafka.auto_create_topics && request.allow_auto_topic_creation && !self.is_fenced() {
-                wanted.denied.names.extend(self.take_not_to_create(asked, &mut by));
-                let missing = by.names.iter().filter(|name| self.catalog.by_name(name).is_none());
-                let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
-                // Where this node may not know a topic yet, nobody was refused before.
-                let judge = self.judge();
-                let may_create =
-                    |resource: Resource<'_>| judge.grants(asked.from, Operation::Create, resource);
-                let may_create_any = may_create(Resource::CLUSTER);
-                let is_made = |name: &&String| {
-                    check_name(name).is_ok() && (may_create_any || may_create(Resource::topic(name)))
-                };
-                wanted.created = others.into_iter().filter(is_made).cloned().collect();
-                if own.iter().any(|name| *name == OFFSETS_TOPIC) {
-                    self.groups.want_topic();
-                }
+        }
+        wanted.denied = take_denied(host, asked, &mut by);
+        if host.kafka.auto_create_topics && request.allow_auto_topic_creation && !host.is_fenced() {
+            wanted.denied.names.extend(take_not_to_create(host, asked, &mut by));
+            let missing = by.names.iter().filter(|name| host.state.catalog.by_name(name).is_none());
+            let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
+            // Where this node may not know a topic yet, nobody was refused before.
+            let judge = host.judge();
+            let may_create = |resource: Resource<'_>| judge.grants(asked.from, Operation::Create, resource);
+            let may_create_any = may_create(Resource::CLUSTER);
+            let is_made = |name: &&String| {
+                check_name(name).is_ok() && (may_create_any || may_create(Resource::topic(name)))
+            };
+            wanted.created = others.into_iter().filter(is_made).cloned().collect();
+            if own.iter().any(|name| *name == OFFSETS_TOPIC) {
+                host.groups.want_topic();
             }
-            wanted.topics = Some(by);
         }
-        let must_wait = match &wanted.topics {
-            None => self.must_wait_for_topics(asked.now.mono, asked.from.connection),
-            // Consumers give up for a while what they are told nothing of, and their groups rebalance for it.
-            Some(Topics { names, .. }) => {
-                names.iter().any(|name| self.catalog.by_name(name).is_some())
-                    && self.must_wait_for_names(asked.now.mono, asked.from.connection)
-            }
-        };
-        if must_wait {
-            return Ok(Flow::Wait);
-        }
-        let partitions = self.kafka.partitions;
-        let create = |name: &String| {
-            let (name, replication_factor) = (name.clone(), 0);
-            Command::Create(CreateTopic { name, partitions, replication_factor, ..Default::default() })
-        };
-        let mut mutations = self.mutations(asked.now.mono, asked.from, false);
-        let commands = wanted
-            .created
-            .iter()
-            .map(create)
-            .filter(|create| mutations.admit(&self.catalog, create))
-            .collect();
-        let form = asked.keep(Kept::Metadata(Box::new(wanted)));
-        Ok(self.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+        wanted.topics = Some(by);
     }
-
-    /// Takes out those that a client may not know of.
-    fn take_denied(&self, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
-        let is_hidden = |id: &TopicId| {
-            self.catalog.by_id(*id).is_some_and(|topic| !self.is_topic_permitted(asked, &topic.name))
-        };
-        Topics {
-            names: topics.names.extract_if(.., |name| !self.is_topic_permitted(asked, name)).collect(),
-            ids: topics.ids.extract_if(.., |id| is_hidden(id)).collect(),
+    let must_wait = match &wanted.topics {
+        None => host.state.must_wait_for_topics(asked.now.mono, asked.from.connection),
+        // Consumers give up for a while what they are told nothing of, and their groups rebalance for it.
+        Some(Topics { names, .. }) => {
+            names.iter().any(|name| host.state.catalog.by_name(name).is_some())
+                && host.state.must_wait_for_names(asked.now.mono, asked.from.connection)
         }
+    };
+    if must_wait {
+        return Ok(Flow::Wait);
     }
+    let partitions = host.kafka.partitions;
+    let create = |name: &String| {
+        let (name, replication_factor) = (name.clone(), 0);
+        Command::Create(CreateTopic { name, partitions, replication_factor, ..Default::default() })
+    };
+    let mut mutations = host.mutations(asked.now.mono, asked.from, false);
+    let commands = wanted
+        .created
+        .iter()
+        .map(create)
+        .filter(|create| mutations.admit(&host.state.catalog, create))
+        .collect();
+    let form = asked.keep(Kept::Metadata(Box::new(wanted)));
+    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+}
 
-    /// Takes out those that would be created if the client might do so.
-    fn take_not_to_create(&self, asked: &Asked<'_>, topics: &mut Topics) -> BTreeSet<String> {
-        // Others may know a topic that is missing here: its client asks again.
-        if self.may_lack_topics() {
-            return BTreeSet::new();
-        }
-        let is_refused = |name: &String| {
-            let is_missing = self.catalog.by_name(name).is_none();
-            is_missing && !self.permits_topic(asked.from, &asked.header.api, name)
-        };
-        topics.names.extract_if(.., |name| is_refused(name)).collect()
+/// Takes out those that a client may not know of.
+fn take_denied(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
+    let is_hidden = |id: &TopicId| {
+        host.state.catalog.by_id(*id).is_some_and(|topic| !is_topic_permitted(host, asked, &topic.name))
+    };
+    Topics {
+        names: topics.names.extract_if(.., |name| !is_topic_permitted(host, asked, name)).collect(),
+        ids: topics.ids.extract_if(.., |id| is_hidden(id)).collect(),
     }
+}
 
-    /// What is said of a topic that is not known here, nor was created.
-    pub(super) fn missing_topic(&self, name: &str, refused: Option<Reason>) -> KafkaError {
-        match refused {
-            _ if check_name(name).is_err() => KafkaError::InvalidTopic,
-            // Others may know it; and without a controller none is created.
-            None if self.may_lack_topics() => KafkaError::LeaderNotAvailable,
-            None if name == OFFSETS_TOPIC && self.groups.is_topic_wanted() => KafkaError::LeaderNotAvailable,
-            // It may be created all the same, or the next time. librdkafka asks again after this code alone; after any other one it gives
-            // up all records for the topic.
-            Some(code) if code.may_pass() || code == Reason::StorageFailed => KafkaError::LeaderNotAvailable,
-            // Created by somebody else and deleted since.
-            None | Some(Reason::TopicExists) => KafkaError::UnknownTopicOrPartition,
-            Some(code) => code_of(code),
-        }
+/// Takes out those that would be created if the client might do so.
+fn take_not_to_create(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> BTreeSet<String> {
+    // Others may know a topic that is missing here: its client asks again.
+    if host.state.may_lack_topics() {
+        return BTreeSet::new();
+    }
+    let is_refused = |name: &String| {
+        let is_missing = host.state.catalog.by_name(name).is_none();
+        is_missing && !host.permits_topic(asked.from, &asked.header.api, name)
+    };
+    topics.names.extract_if(.., |name| is_refused(name)).collect()
+}
+
+/// What is said of a topic that is not known here, nor was created.
+pub(super) fn missing_topic(host: &ShardHost, name: &str, refused: Option<Reason>) -> KafkaError {
+    match refused {
+        _ if check_name(name).is_err() => KafkaError::InvalidTopic,
+        // Others may know it; and without a controller none is created.
+        None if host.state.may_lack_topics() => KafkaError::LeaderNotAvailable,
+        None if name == OFFSETS_TOPIC && host.groups.is_topic_wanted() => KafkaError::LeaderNotAvailable,
+        // It may be created all the same, or the next time. librdkafka asks again after this code alone; after any other one it gives
+        // up all records for the topic.
+        Some(code) if code.may_pass() || code == Reason::StorageFailed => KafkaError::LeaderNotAvailable,
+        // Created by somebody else and deleted since.
+        None | Some(Reason::TopicExists) => KafkaError::UnknownTopicOrPartition,
+        Some(code) => code_of(code),
     }
 }
 
@@ -224,7 +222,7 @@ mod tests {
     #[test]
     fn records_for_a_topic_that_cannot_be_created_for_a_while_are_not_given_up() {
         let host = ShardHost::new(config(ShardId(0), 1));
-        let told = |refused| host.missing_topic("orders", Some(refused));
+        let told = |refused| missing_topic(&host, "orders", Some(refused));
         for passing in [
             Reason::NotLeader,
             Reason::TimedOut,
@@ -243,7 +241,7 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         client.node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-            ShardHost { cluster: Some(cluster), ..host }
+            host.in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
@@ -347,12 +345,12 @@ mod tests {
         let mut host = one_of_three();
         assert_eq!(brokers_told(&host, Some(&["orders"])), [1], "it knows no other");
         for node in [2, 3] {
-            let cluster = host.cluster.as_mut().unwrap();
+            let cluster = host.state.cluster.as_mut().unwrap();
             cluster.note_kafka_address(NodeId(node), Listener::Kafka, "broker".to_owned(), 9092);
         }
         assert_eq!(brokers_told(&host, Some(&["orders"])), [2, 3]);
         assert_eq!(brokers_told(&host, None), [0; 0], "it does not know that there are no topics");
-        host.catalog.apply(&Change::CreateTopic {
+        host.state.catalog.apply(&Change::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
@@ -366,12 +364,12 @@ mod tests {
     fn who_reads_all_topics_is_not_told_that_there_are_none_before_that_is_known() {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-        host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
         assert_eq!(brokers_told(&host, None), [0; 0], "no controller is heard");
         let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
         host.note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
         assert_eq!(brokers_told(&host, None), [0; 0], "what was created is still to come");
-        host.note_current();
+        host.state.note_current();
         assert_eq!(brokers_told(&host, None), [1]);
     }
 
@@ -382,7 +380,7 @@ mod tests {
         client.node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
             // What it has to say to the other node is lost.
-            ShardHost { cluster: Some(cluster), ..host.linked(Links::new(this.clone(), Vec::new())) }
+            host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
         client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
@@ -403,7 +401,7 @@ mod tests {
             replication_factor: 1,
             configs: Vec::new(),
         });
-        client.node.shard_mut(0).note_current();
+        client.node.shard_mut(0).state.note_current();
         client.node.pass(Duration::from_secs(1));
         let answer = client.answer(connection, 12).expect("all topics are known");
         let response: MetadataResponse<'_> = answer.read();
@@ -424,7 +422,7 @@ mod tests {
     fn a_node_that_is_cut_off_sends_clients_to_the_others() {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-        host.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
         let create = |id, name: &str, replication_factor| Change::CreateTopic {
             id: TopicId([id; 16]),
             name: name.to_owned(),
@@ -432,12 +430,12 @@ mod tests {
             replication_factor,
             configs: Vec::new(),
         };
-        host.catalog.apply(&create(1, "orders", 3));
-        host.catalog.apply(&create(2, "only-here", 1));
+        host.state.catalog.apply(&create(1, "orders", 3));
+        host.state.catalog.apply(&create(2, "only-here", 1));
         let told = |host: &ShardHost, names: &[&str]| brokers_told(host, Some(names));
         assert_eq!(told(&host, &["orders"]), [1], "it knows no other");
         for node in [2, 3] {
-            let cluster = host.cluster.as_mut().unwrap();
+            let cluster = host.state.cluster.as_mut().unwrap();
             cluster.note_kafka_address(NodeId(node), Listener::Kafka, "broker".to_owned(), 9092);
         }
         assert_eq!(told(&host, &["orders"]), [2, 3]);

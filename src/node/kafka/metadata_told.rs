@@ -15,8 +15,16 @@ use ringmain_wire::kafka::metadata::{
 };
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 
+use super::brokers::brokers;
+use super::brokers::brokers_to_go_to;
+use super::brokers::controller_id;
+use super::brokers::place_of;
 use super::brokers::{Broker, Brokers};
 use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::metadata::missing_topic;
+use super::settings::kafka_cluster_id;
+use super::settings::kafka_node_id;
+use super::sight::sight;
 use super::topics::{DENIED, NO_TOPIC};
 use crate::cluster::knowledge::Knowledge;
 use crate::host::ShardHost;
@@ -91,7 +99,7 @@ impl Told {
             topic_operations: wanted.topic_operations,
             cluster_operations: wanted.cluster_operations,
             refused: refused.filter_map(|(name, decision)| Some((name, decision.err()?.reason))).collect(),
-            brokers: host.brokers(&wanted.from),
+            brokers: brokers(host, &wanted.from),
             denied: wanted.denied,
             from: wanted.from,
             leads_any: false,
@@ -102,8 +110,8 @@ impl Told {
     fn next<'a>(&mut self, host: &'a ShardHost) -> Option<Option<MetadataResponseTopic<'a>>> {
         Some(match &mut self.left {
             Left::All(walk) => {
-                let topic = walk.next(&host.catalog)?;
-                let is_shown = host.sight(&self.from).shows_topic(&topic.name);
+                let topic = walk.next(&host.state.catalog)?;
+                let is_shown = sight(host, &self.from).shows_topic(&topic.name);
                 is_shown.then(|| self.tell_named(host, topic))
             }
             Left::These(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
@@ -119,7 +127,7 @@ impl Told {
     /// What the client may do with a topic, if it wants to know.
     fn operations(&self, host: &ShardHost, name: &str) -> i32 {
         if self.topic_operations {
-            host.sight(&self.from).operations(Resource::topic(name))
+            sight(host, &self.from).operations(Resource::topic(name))
         } else {
             i32::MIN
         }
@@ -127,7 +135,7 @@ impl Told {
 
     fn tell<'a>(&mut self, host: &ShardHost, topic: &'a Topic) -> MetadataResponseTopic<'a> {
         let partition = |id: PartitionId| {
-            let place = host.place_of(topic, id, &self.brokers);
+            let place = place_of(&host.state, topic, id, &self.brokers);
             MetadataResponsePartition {
                 error_code: place.error(),
                 partition_index: id.index.get().cast_signed(),
@@ -139,7 +147,7 @@ impl Told {
             }
         };
         let partitions: Vec<_> = topic.partition_ids().map(partition).collect();
-        let this = host.kafka_node_id();
+        let this = kafka_node_id(&host.state);
         self.leads_any |= partitions.iter().any(|partition| partition.leader_id == this);
         MetadataResponseTopic {
             name: Some(Cow::Borrowed(&topic.name)),
@@ -153,7 +161,7 @@ impl Told {
 
     fn tell_named<'a>(&mut self, host: &ShardHost, topic: &'a Topic) -> MetadataResponseTopic<'a> {
         let told = self.tell(host, topic);
-        match host.knowledge() {
+        match host.state.knowledge() {
             Knowledge::Recent => told,
             knowledge => without_id(told, knowledge, matches!(self.left, Left::All(_))),
         }
@@ -163,9 +171,9 @@ impl Told {
         if let Some(topic) = host.topic_named(&name) {
             return self.tell_named(host, topic);
         }
-        self.note_untold(host, host.catalog.by_name(&name));
+        self.note_untold(host, host.state.catalog.by_name(&name));
         MetadataResponseTopic {
-            error_code: host.missing_topic(&name, self.refused.get(&name).copied()),
+            error_code: missing_topic(host, &name, self.refused.get(&name).copied()),
             topic_authorized_operations: self.operations(host, &name),
             name: Some(Cow::Owned(name)),
             topic_id: NO_TOPIC,
@@ -174,21 +182,24 @@ impl Told {
     }
 
     fn by_id<'a>(&mut self, host: &'a ShardHost, id: TopicId) -> MetadataResponseTopic<'a> {
-        let topic = host.catalog.by_id(id);
-        if let Some(topic) = topic.filter(|_| !host.knowledge().is_stale()) {
+        let topic = host.state.catalog.by_id(id);
+        if let Some(topic) = topic.filter(|_| !host.state.knowledge().is_stale()) {
             return self.tell(host, topic);
         }
         self.note_untold(host, topic);
-        let unknown =
-            if host.may_lack_topics() { KafkaError::LeaderNotAvailable } else { KafkaError::UnknownTopicId };
+        let unknown = if host.state.may_lack_topics() {
+            KafkaError::LeaderNotAvailable
+        } else {
+            KafkaError::UnknownTopicId
+        };
         MetadataResponseTopic { error_code: unknown, topic_id: id, ..Default::default() }
     }
 
     /// Nothing is told of a topic that may be gone by now.
     fn note_untold(&mut self, host: &ShardHost, topic: Option<&Topic>) {
-        let here = Some(host.identity.node);
+        let here = Some(host.state.identity.node);
         let mut partitions = topic.into_iter().flat_map(Topic::partition_ids);
-        self.leads_any = self.leads_any || partitions.any(|id| host.known_leader(id).0 == here);
+        self.leads_any = self.leads_any || partitions.any(|id| host.state.known_leader(id).0 == here);
     }
 }
 
@@ -213,21 +224,21 @@ impl LongList for Told {
             rack: broker.rack.clone(),
         };
         let others = if told.count() > 0 {
-            host.brokers_to_go_to(self.from.listener).filter(|_| !self.leads_any)
+            brokers_to_go_to(&host.state, self.from.listener).filter(|_| !self.leads_any)
         } else {
             // There may be topics of which this node learns from the others. Who reads all that have some kind of name would read
             // none for minutes. An answer without brokers counts as none, and clients ask again. Who only looks for a broker may as well
             // have this one.
             let is_for_all = matches!(self.left, Left::All(_));
-            (is_for_all && host.may_lack_topics()).then(Brokers::default)
+            (is_for_all && host.state.may_lack_topics()).then(Brokers::default)
         };
         MetadataResponse {
             brokers: others.as_ref().unwrap_or(&self.brokers).iter().map(broker).collect(),
-            cluster_id: Some(host.kafka_cluster_id().into()),
-            controller_id: if others.is_some() { -1 } else { host.controller_id(&self.brokers) },
+            cluster_id: Some(kafka_cluster_id(&host.state).into()),
+            controller_id: if others.is_some() { -1 } else { controller_id(&host.state, &self.brokers) },
             topics: Elements::Written(told),
             cluster_authorized_operations: if self.cluster_operations {
-                host.sight(&self.from).cluster_operations()
+                sight(host, &self.from).cluster_operations()
             } else {
                 i32::MIN
             },

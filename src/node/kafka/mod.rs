@@ -25,11 +25,11 @@ mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
-mod describe_quorum;
+pub(crate) mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod disk_room;
-mod elect_leaders;
+pub(crate) mod elect_leaders;
 mod end_txn;
 mod errors;
 #[cfg(test)]
@@ -37,7 +37,7 @@ mod fairness_tests;
 mod fence;
 mod fetch;
 mod find_coordinator;
-mod form;
+pub(crate) mod form;
 mod groups;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -60,12 +60,12 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 #[cfg(test)]
 mod old_topics_tests;
-mod portions;
+pub(crate) mod portions;
 mod produce;
 #[cfg(test)]
 mod quota_tests;
 mod registry;
-mod sasl;
+pub(crate) mod sasl;
 mod settings;
 mod settings_changed;
 mod settings_told;
@@ -94,10 +94,15 @@ use ringmain_wire::kafka::frame::{self, FrameError};
 use ringmain_wire::kafka::{Api, DecodeError, RepairedTexts, Request, RequestHeader, Response};
 
 use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
+use crate::kafka::api_versions::refuse_version;
+use crate::kafka::fence::fence_kafka;
+use crate::kafka::needs::is_permitted;
+use crate::kafka::sasl::handle_bare_sasl;
 use needs::Needs;
 
 pub use disk_room::DiskRoom;
@@ -149,121 +154,118 @@ enum Closing {
     Fenced,
 }
 
-impl ShardHost {
-    /// Deals with the Kafka frame at the front of `bytes`. `None`: it is not whole yet, or the connection ends.
-    pub(crate) fn take_kafka_frame(
-        &mut self,
-        now: Now,
-        from: &Requester,
-        bytes: &[u8],
-        frame_bytes_max: u32,
-        effects: &mut Effects<Mail>,
-    ) -> Option<(Flow, usize)> {
-        if from.listener == Listener::KafkaTls && from.encryption.is_none() {
-            self.turn_plain_away(now, from, bytes);
-            return None;
+/// Deals with the Kafka frame at the front of `bytes`. `None`: it is not whole yet, or the connection ends.
+pub(crate) fn take_kafka_frame(
+    host: &mut ShardHost,
+    now: Now,
+    from: &Requester,
+    bytes: &[u8],
+    frame_bytes_max: u32,
+    effects: &mut Effects<Mail>,
+) -> Option<(Flow, usize)> {
+    if from.listener == Listener::KafkaTls && from.encryption.is_none() {
+        turn_plain_away(&mut host.clients, now, from, bytes);
+        return None;
+    }
+    let taken = match frame::split(bytes, frame_bytes_max) {
+        Ok(None) => return None,
+        Ok(Some((frame, length))) => {
+            handle_kafka_frame(host, now, from, frame, effects).map(|flow| (flow, length))
         }
-        let taken = match frame::split(bytes, frame_bytes_max) {
-            Ok(None) => return None,
-            Ok(Some((frame, length))) => {
-                self.handle_kafka_frame(now, from, frame, effects).map(|flow| (flow, length))
-            }
-            Err(error) => Err(Closing::Frame(error)),
-        };
-        taken
-            .inspect_err(|problem| {
-                // Other protocols begin with what cannot be the length of a request.
-                let spoken = if matches!(problem, Closing::Frame(_)) { Speech::of(bytes) } else { None };
-                match spoken {
-                    Some(spoken) => {
-                        self.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Kafka, spoken);
-                    }
-                    None => self.tell_closing(now.mono, from, problem),
+        Err(error) => Err(Closing::Frame(error)),
+    };
+    taken
+        .inspect_err(|problem| {
+            // Other protocols begin with what cannot be the length of a request.
+            let spoken = if matches!(problem, Closing::Frame(_)) { Speech::of(bytes) } else { None };
+            match spoken {
+                Some(spoken) => {
+                    host.clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Kafka, spoken);
                 }
-                self.connections.entry(from.connection).and_modify(Connection::close);
-            })
-            .ok()
-    }
-
-    /// Closes a connection to the port for TLS that is plain. It gets no answer: its client would take the beginning of one for a length.
-    fn turn_plain_away(&mut self, now: Now, from: &Requester, bytes: &[u8]) {
-        if bytes.len() >= KNOWN_BY_BYTES {
-            if let Some(spoken) = Speech::of(bytes) {
-                self.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Tls, spoken);
+                None => tell_closing(&mut host.clients, now.mono, from, problem),
             }
-            self.connections.entry(from.connection).and_modify(Connection::close);
-        }
-    }
+            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+        })
+        .ok()
+}
 
-    /// A client whose request is too large sends it again and again, and hears nothing of why.
-    fn tell_closing(&mut self, now: Mono, from: &Requester, problem: &Closing) {
-        if !problem.is_too_large() {
-            tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
-        } else if let Some(untold) = self.slow_clients.handle_too_large(now) {
-            let client = settings::client_host(from);
-            tracing::warn!(
-                %client,
-                untold,
-                "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
-                 message.max.bytes, franz-go: BrokerMaxWriteBytes)"
-            );
+/// Closes a connection to the port for TLS that is plain. It gets no answer: its client would take the beginning of one for a length.
+fn turn_plain_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) {
+    if bytes.len() >= KNOWN_BY_BYTES {
+        if let Some(spoken) = Speech::of(bytes) {
+            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Tls, spoken);
         }
+        clients.connections.entry(from.connection).and_modify(Connection::close);
     }
+}
 
-    fn handle_kafka_frame(
-        &mut self,
-        now: Now,
-        from: &Requester,
-        frame: &[u8],
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let connection = self.connections.get(&from.connection);
-        if connection.is_some_and(|connection| connection.admission.speaks_bare_sasl) {
-            return Ok(self.handle_bare_sasl(now.mono, from, frame, effects));
-        }
-        let is_stranger = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
-        let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
-        let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
-        if is_stranger && !sasl::is_for_strangers(header.api) {
-            self.tell_nameless(now.mono, from);
-            return Err(Closing::NotLoggedIn);
-        }
-        if is_over && !sasl::is_of_logins(header.api) {
-            return Err(Closing::NotLoggedInAgain);
-        }
-        if self.fence_kafka(now.mono, from, header.api)? {
-            return Ok(Flow::Wait);
-        }
-        let (api, bytes, bytes_max) = (header.api, frame.len(), self.identity.frame_bytes_max);
-        if api != Api::Produce && bytes > bytes_max as usize {
-            return Err(Closing::TooLarge { api, bytes, bytes_max });
-        }
-        let is_admitted = matches!(api, Api::Produce | Api::Fetch) || self.seeking.has_begun(from.connection);
-        if !is_admitted && !self.turns.admit_request(from.connection, bytes) {
-            return Ok(Flow::Wait);
-        }
-        let row = registry::find(header.api).ok_or(Closing::NotServed)?;
-        if self.has_quotas() {
-            self.name_client(from.connection, &header.client_id);
-        }
-        let asked = Asked { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
-        if !row.versions.contains(&asked.header.version) {
-            return self.refuse_version(&asked, row);
-        }
-        match row.needs {
-            Needs::Cluster(_, refuse) if !self.is_permitted(&asked, Resource::CLUSTER) => {
-                refuse(self, &asked)
-            }
-            _ => (row.handle)(self, &asked, effects),
-        }
+/// A client whose request is too large sends it again and again, and hears nothing of why.
+fn tell_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Closing) {
+    if !problem.is_too_large() {
+        tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
+    } else if let Some(untold) = clients.slow_clients.handle_too_large(now) {
+        let client = settings::client_host(from);
+        tracing::warn!(
+            %client,
+            untold,
+            "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
+             message.max.bytes, franz-go: BrokerMaxWriteBytes)"
+        );
     }
+}
 
-    /// Answers a request at once.
-    fn respond<'a, T: Response<'a>>(&mut self, asked: &Asked<'_>, response: &T) -> Flow {
-        let RequestHeader { correlation_id, version, .. } = asked.header;
-        self.answer_at_once(asked.from.connection, response.encode(correlation_id, version).into_bytes());
-        Flow::Next
+fn handle_kafka_frame(
+    host: &mut ShardHost,
+    now: Now,
+    from: &Requester,
+    frame: &[u8],
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let connection = host.clients.connections.get(&from.connection);
+    if connection.is_some_and(|connection| connection.admission.speaks_bare_sasl) {
+        return Ok(handle_bare_sasl(host, now.mono, from, frame, effects));
     }
+    let is_stranger = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
+    let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
+    let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
+    if is_stranger && !sasl::is_for_strangers(header.api) {
+        host.access.tell_nameless(now.mono, from);
+        return Err(Closing::NotLoggedIn);
+    }
+    if is_over && !sasl::is_of_logins(header.api) {
+        return Err(Closing::NotLoggedInAgain);
+    }
+    if fence_kafka(host, now.mono, from, header.api)? {
+        return Ok(Flow::Wait);
+    }
+    let (api, bytes, bytes_max) = (header.api, frame.len(), host.state.identity.frame_bytes_max);
+    if api != Api::Produce && bytes > bytes_max as usize {
+        return Err(Closing::TooLarge { api, bytes, bytes_max });
+    }
+    let is_admitted =
+        matches!(api, Api::Produce | Api::Fetch) || host.kafka_work.seeking.has_begun(from.connection);
+    if !is_admitted && !host.clients.turns.admit_request(from.connection, bytes) {
+        return Ok(Flow::Wait);
+    }
+    let row = registry::find(header.api).ok_or(Closing::NotServed)?;
+    if host.state.has_quotas() {
+        host.clients.name_client(from.connection, &header.client_id);
+    }
+    let asked = Asked { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
+    if !row.versions.contains(&asked.header.version) {
+        return refuse_version(&mut host.clients, &asked, row);
+    }
+    match row.needs {
+        Needs::Cluster(_, refuse) if !is_permitted(host, &asked, Resource::CLUSTER) => refuse(host, &asked),
+        _ => (row.handle)(host, &asked, effects),
+    }
+}
+
+/// Answers a request at once.
+fn respond<'a, T: Response<'a>>(clients: &mut Clients, asked: &Asked<'_>, response: &T) -> Flow {
+    let RequestHeader { correlation_id, version, .. } = asked.header;
+    clients.answer_at_once(asked.from.connection, response.encode(correlation_id, version).into_bytes());
+    Flow::Next
 }
 
 impl Closing {

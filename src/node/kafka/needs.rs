@@ -12,6 +12,7 @@ use ringmain_wire::kafka::list_config_resources::ListConfigResourcesResponse;
 use ringmain_wire::kafka::list_partition_reassignments::ListPartitionReassignmentsResponse;
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
+use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -70,37 +71,35 @@ impl Needs {
     }
 }
 
-impl ShardHost {
-    /// Whether a client may do with that what it has asked for.
-    pub(super) fn is_permitted(&self, asked: &Asked<'_>, resource: Resource<'_>) -> bool {
-        self.has_needed(asked.needs, asked.from, &asked.header.api, resource)
-    }
+/// Whether a client may do with that what it has asked for.
+pub(super) fn is_permitted(host: &ShardHost, asked: &Asked<'_>, resource: Resource<'_>) -> bool {
+    has_needed(host, asked.needs, asked.from, &asked.header.api, resource)
+}
 
-    /// The same where it was asked before.
-    pub(super) fn has_needed(
-        &self,
-        needs: Needs,
-        from: &Requester,
-        api: &Api,
-        resource: Resource<'_>,
-    ) -> bool {
-        let judge = self.judge();
-        if judge.is_open() {
-            return true;
-        }
-        if let Needs::TopicsOrCluster(of_topic, operation) = needs
-            && GrantedBy::of(of_topic, resource) == GrantedBy::Any
-            && judge.allows(from, operation, Resource::CLUSTER)
-        {
-            return true;
-        }
-        needs.of(resource.kind).is_some_and(|operation| self.permits(from, api, operation, resource))
+/// The same where it was asked before.
+pub(super) fn has_needed(
+    host: &ShardHost,
+    needs: Needs,
+    from: &Requester,
+    api: &Api,
+    resource: Resource<'_>,
+) -> bool {
+    let judge = host.judge();
+    if judge.is_open() {
+        return true;
     }
+    if let Needs::TopicsOrCluster(of_topic, operation) = needs
+        && GrantedBy::of(of_topic, resource) == GrantedBy::Any
+        && judge.allows(from, operation, Resource::CLUSTER)
+    {
+        return true;
+    }
+    needs.of(resource.kind).is_some_and(|operation| host.permits(from, api, operation, resource))
+}
 
-    /// The same of a topic.
-    pub(super) fn is_topic_permitted(&self, asked: &Asked<'_>, name: &str) -> bool {
-        self.is_permitted(asked, Resource::topic(name))
-    }
+/// The same of a topic.
+pub(super) fn is_topic_permitted(host: &ShardHost, asked: &Asked<'_>, name: &str) -> bool {
+    is_permitted(host, asked, Resource::topic(name))
 }
 
 /// Functions that answer with an error and nothing else.
@@ -109,7 +108,7 @@ macro_rules! refuse_with {
         $(
             pub(super) fn $refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
                 let error_code = KafkaError::ClusterAuthorizationFailed;
-                Ok(host.respond(asked, &$response { error_code, ..Default::default() }))
+                Ok(respond(&mut host.clients, asked, &$response { error_code, ..Default::default() }))
             }
         )+
     };

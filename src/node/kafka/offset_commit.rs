@@ -10,55 +10,61 @@ use ringmain_wire::kafka::offset_commit::{
 };
 
 use super::form::Kept;
+use super::groups::kafka_ask_unless;
+use super::groups::refuse_group;
 use super::groups::{Named, Results};
+use super::needs::is_topic_permitted;
+use super::respond;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_offset_commit(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: OffsetCommitRequest<'_> = asked.decode()?;
-        let refusal = self.refuse_group(asked, request.group_id);
-        let mut named = Named::default();
-        let mut offsets = Vec::new();
-        for topic in &request.topics {
-            let partitions = topic.partitions.iter();
-            let is_denied = refusal.is_none() && !self.is_topic_permitted(asked, topic.name);
-            let refused = is_denied.then_some(DENIED);
-            named.push(topic.name, partitions.clone().map(|part| (part.partition_index, refused)));
-            if is_denied {
-                continue;
-            }
-            offsets.extend(partitions.map(|part| CommitOffset {
-                topic: topic.name.to_owned(),
-                partition: PartitionIndex(part.partition_index.cast_unsigned()),
-                offset: Offset(part.committed_offset),
-                leader_epoch: LeaderEpoch(part.committed_leader_epoch),
-                metadata: part.committed_metadata.unwrap_or_default().to_owned(),
-            }));
+pub(super) fn kafka_offset_commit(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: OffsetCommitRequest<'_> = asked.decode()?;
+    let refusal = refuse_group(host, asked, request.group_id);
+    let mut named = Named::default();
+    let mut offsets = Vec::new();
+    for topic in &request.topics {
+        let partitions = topic.partitions.iter();
+        let is_denied = refusal.is_none() && !is_topic_permitted(host, asked, topic.name);
+        let refused = is_denied.then_some(DENIED);
+        named.push(topic.name, partitions.clone().map(|part| (part.partition_index, refused)));
+        if is_denied {
+            continue;
         }
-        if named.is_refused() {
-            return Ok(self.respond(asked, &named.committed(asked.header.version, &Ok(Vec::new()))));
-        }
-        let commit = CommitOffsets {
-            from: Caller {
-                group: request.group_id.to_owned(),
-                member: request.member_id.to_owned(),
-                instance: request.group_instance_id.map(str::to_owned),
-                generation: request.generation_id_or_member_epoch,
-            },
-            // Below 0: as long as the broker keeps them.
-            retention: u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis),
-            offsets,
-        };
-        self.kafka_ask_unless(refusal, asked, Kept::OffsetCommit(named), Request::Commit(commit), effects)
+        offsets.extend(partitions.map(|part| CommitOffset {
+            topic: topic.name.to_owned(),
+            partition: PartitionIndex(part.partition_index.cast_unsigned()),
+            offset: Offset(part.committed_offset),
+            leader_epoch: LeaderEpoch(part.committed_leader_epoch),
+            metadata: part.committed_metadata.unwrap_or_default().to_owned(),
+        }));
     }
+    if named.is_refused() {
+        return Ok(respond(
+            &mut host.clients,
+            asked,
+            &named.committed(asked.header.version, &Ok(Vec::new())),
+        ));
+    }
+    let commit = CommitOffsets {
+        from: Caller {
+            group: request.group_id.to_owned(),
+            member: request.member_id.to_owned(),
+            instance: request.group_instance_id.map(str::to_owned),
+            generation: request.generation_id_or_member_epoch,
+        },
+        // Below 0: as long as the broker keeps them.
+        retention: u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis),
+        offsets,
+    };
+    kafka_ask_unless(host, refusal, asked, Kept::OffsetCommit(named), Request::Commit(commit), effects)
 }
 
 /// From here on clients know that a group may be gone; before, they join again only if their generation is over.

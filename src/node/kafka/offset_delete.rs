@@ -10,45 +10,42 @@ use ringmain_wire::kafka::offset_delete::{
 };
 
 use super::form::Kept;
+use super::groups::kafka_ask_unless;
+use super::groups::refuse_group;
 use super::groups::{Named, Results, code};
+use super::needs::is_topic_permitted;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_offset_delete(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: OffsetDeleteRequest<'_> = asked.decode()?;
-        let refusal = self.refuse_group(asked, request.group_id);
-        let (mut named, mut partitions) = (Named::default(), Vec::new());
-        for OffsetDeleteRequestTopic { name, partitions: parts } in &request.topics {
-            let is_denied = refusal.is_none() && !self.is_topic_permitted(asked, name);
-            let topic = self.catalog.by_name(name);
-            let refuse = |index: PartitionIndex| {
-                // The coordinator may know of more.
-                let exists =
-                    topic.is_some_and(|topic| index.get() < topic.partitions) || self.may_lack_topics();
-                if is_denied {
-                    Some(DENIED)
-                } else {
-                    (!exists).then_some(KafkaError::UnknownTopicOrPartition)
-                }
-            };
-            let index =
-                |part: &OffsetDeleteRequestPartition| PartitionIndex(part.partition_index.cast_unsigned());
-            named.push(name, parts.iter().map(|part| (part.partition_index, refuse(index(part)))));
-            let asked = parts.iter().map(index).filter(|&index| refuse(index).is_none());
-            partitions.extend(asked.map(|index| ((*name).to_owned(), index)));
-        }
-        let delete = DeleteOffsets { group: request.group_id.to_owned(), partitions };
-        let delete = Request::DeleteOffsets(delete);
-        self.kafka_ask_unless(refusal, asked, Kept::OffsetDelete(named), delete, effects)
+pub(super) fn kafka_offset_delete(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: OffsetDeleteRequest<'_> = asked.decode()?;
+    let refusal = refuse_group(host, asked, request.group_id);
+    let (mut named, mut partitions) = (Named::default(), Vec::new());
+    for OffsetDeleteRequestTopic { name, partitions: parts } in &request.topics {
+        let is_denied = refusal.is_none() && !is_topic_permitted(host, asked, name);
+        let topic = host.state.catalog.by_name(name);
+        let refuse = |index: PartitionIndex| {
+            // The coordinator may know of more.
+            let exists =
+                topic.is_some_and(|topic| index.get() < topic.partitions) || host.state.may_lack_topics();
+            if is_denied { Some(DENIED) } else { (!exists).then_some(KafkaError::UnknownTopicOrPartition) }
+        };
+        let index =
+            |part: &OffsetDeleteRequestPartition| PartitionIndex(part.partition_index.cast_unsigned());
+        named.push(name, parts.iter().map(|part| (part.partition_index, refuse(index(part)))));
+        let asked = parts.iter().map(index).filter(|&index| refuse(index).is_none());
+        partitions.extend(asked.map(|index| ((*name).to_owned(), index)));
     }
+    let delete = DeleteOffsets { group: request.group_id.to_owned(), partitions };
+    let delete = Request::DeleteOffsets(delete);
+    kafka_ask_unless(host, refusal, asked, Kept::OffsetDelete(named), delete, effects)
 }
 
 impl Named {

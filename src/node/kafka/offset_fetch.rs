@@ -13,8 +13,10 @@ use ringmain_wire::kafka::offset_fetch::{
 };
 
 use super::form::Kept;
+use super::groups::kafka_ask_group;
 use super::groups::{Named, code_of};
 use super::several_groups::Wish;
+use super::several_groups::kafka_ask_about_groups;
 use super::sight::Sight;
 use super::topics::DENIED;
 use super::{Asked, Closing};
@@ -27,48 +29,44 @@ const VERSION_OF_ERRORS: i16 = 2;
 /// From here on a request may name several groups.
 const VERSION_OF_MANY: i16 = 8;
 
-impl ShardHost {
-    pub(super) fn kafka_offset_fetch(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: OffsetFetchRequest<'_> = asked.decode()?;
-        let wants_stable = request.require_stable;
-        if asked.header.version < VERSION_OF_MANY {
-            let topics = request
-                .topics
-                .as_ref()
-                .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
-            let fetch =
-                FetchOffsets { group: request.group_id.to_owned(), topics, member: None, wants_stable };
-            let names_topics = request.topics.is_some();
-            let mut named = Named::default();
-            for topic in request.topics.iter().flatten().filter(|_| asked.header.version < VERSION_OF_ERRORS)
-            {
-                named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
-            }
-            let kept = Kept::OffsetFetch { named, names_topics };
-            return self.kafka_ask_group(asked, kept, Request::FetchOffsets(fetch), effects);
+pub(super) fn kafka_offset_fetch(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: OffsetFetchRequest<'_> = asked.decode()?;
+    let wants_stable = request.require_stable;
+    if asked.header.version < VERSION_OF_MANY {
+        let topics = request
+            .topics
+            .as_ref()
+            .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+        let fetch = FetchOffsets { group: request.group_id.to_owned(), topics, member: None, wants_stable };
+        let names_topics = request.topics.is_some();
+        let mut named = Named::default();
+        for topic in request.topics.iter().flatten().filter(|_| asked.header.version < VERSION_OF_ERRORS) {
+            named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
         }
-        let fetch = |group: &OffsetFetchRequestGroup<'_>| {
-            let topics = group
-                .topics
-                .as_ref()
-                .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
-            let member = group.member_id.filter(|_| group.member_epoch >= 0);
-            let member = member.map(|member| (member.to_owned(), group.member_epoch));
-            FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
-        };
-        // Tools ask for all that thousands of groups have.
-        let says_which = |group: &OffsetFetchRequestGroup<'_>| {
-            wants_stable || group.topics.is_some() || group.member_id.is_some()
-        };
-        let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
-        let wish = Wish::FetchOffsets(which.map(|(place, group)| (place, fetch(group))).collect());
-        let groups = request.groups.iter().map(|group| group.group_id.to_owned());
-        self.kafka_ask_about_groups(asked, wish, false, groups, effects)
+        let kept = Kept::OffsetFetch { named, names_topics };
+        return kafka_ask_group(host, asked, kept, Request::FetchOffsets(fetch), effects);
     }
+    let fetch = |group: &OffsetFetchRequestGroup<'_>| {
+        let topics = group
+            .topics
+            .as_ref()
+            .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+        let member = group.member_id.filter(|_| group.member_epoch >= 0);
+        let member = member.map(|member| (member.to_owned(), group.member_epoch));
+        FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
+    };
+    // Tools ask for all that thousands of groups have.
+    let says_which = |group: &OffsetFetchRequestGroup<'_>| {
+        wants_stable || group.topics.is_some() || group.member_id.is_some()
+    };
+    let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
+    let wish = Wish::FetchOffsets(which.map(|(place, group)| (place, fetch(group))).collect());
+    let groups = request.groups.iter().map(|group| group.group_id.to_owned());
+    kafka_ask_about_groups(host, asked, wish, false, groups, effects)
 }
 
 /// Partitions by topic, each once.

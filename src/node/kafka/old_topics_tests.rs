@@ -24,7 +24,6 @@ use super::describe_configs::TOPIC;
 use super::testing::Client;
 use super::topics::NO_TOPIC;
 use crate::cluster::Cluster;
-use crate::host::ShardHost;
 use crate::host::testing::TestNode;
 use crate::peer::{Introduction, LinkEvent, Links, Loss, Peer};
 
@@ -38,7 +37,7 @@ fn client() -> Client {
     client.node = TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [2, 3].map(NodeId).into_iter(), 1);
         // What it has to say to the other nodes is lost.
-        ShardHost { cluster: Some(cluster), ..host.linked(Links::new(this.clone(), Vec::new())) }
+        host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)
     });
     let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
     client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
@@ -62,7 +61,7 @@ fn hear(client: &mut Client, epoch: i32, leader: Option<u32>) {
 /// The node catches up with a controller, and then hears it no more.
 fn lose_controller(client: &mut Client) {
     hear(client, 4, Some(2));
-    client.node.shard_mut(0).note_current();
+    client.node.shard_mut(0).state.note_current();
     client.node.pass(Duration::from_secs(1));
     hear(client, 4, None);
 }
@@ -94,7 +93,7 @@ fn a_node_that_starts_names_a_topic_when_it_knows_that_it_is_still_there() {
     hear(&mut client, 4, Some(2));
     client.node.pass(Duration::from_secs(1));
     assert_eq!(heard(&mut client), None, "what was decided is still to come");
-    client.node.shard_mut(0).note_current();
+    client.node.shard_mut(0).state.note_current();
     client.node.pass(Duration::from_secs(1));
     assert_eq!(heard(&mut client), Some((ErrorCode::None, ORDERS, Some(1))));
 }
@@ -179,6 +178,6 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     let answer = client.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() });
     let response: DescribeConfigsResponse<'_> = answer.read();
     assert_eq!(response.results[0].error_code, ErrorCode::LeaderNotAvailable);
-    client.node.shard_mut(0).note_current();
+    client.node.shard_mut(0).state.note_current();
     assert_eq!(told(&mut client, &named("orders")), known);
 }

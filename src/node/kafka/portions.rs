@@ -13,14 +13,17 @@ use ringmain_wire::kafka::produce::ProduceRequest;
 use ringmain_wire::kafka::{RequestHeader, Response};
 
 use super::Asked;
+use super::produce::close_for_refused;
 use super::produce::{accepted_parts, sender_of};
 use super::topics::Topics;
 use crate::data::{Acks, ProducePart, ProducedPart};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::connection::{AnswerKey, Phase};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::stages::ProduceTimes;
+use crate::hot::host::push_back;
 
 /// Bytes of batches that go in at once, unless a single one is larger: as many as a native client may send at once.
 const PORTION_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -84,98 +87,96 @@ impl Portions {
     }
 }
 
-impl ShardHost {
-    /// Lets the next portions in, where those before them are settled.
-    pub(crate) fn resume_portions(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        while let Some((_, id)) = self.portions.settled.pop_front() {
-            self.resume_connection(now, id, effects);
+/// Lets the next portions in, where those before them are settled.
+pub(crate) fn resume_portions(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+    while let Some((_, id)) = host.kafka_work.portions.settled.pop_front() {
+        host.resume_connection(now, id, effects);
+    }
+    // Nothing more is read from these, as when the node stops. Their clients are told what is in, or would send that again too.
+    let is_closing = |id: &ConnectionId| {
+        host.clients.connections.get(id).is_some_and(|found| found.phase() == Phase::Closing)
+    };
+    let requests = host.kafka_work.portions.requests.iter();
+    let cut_short = requests.filter(|&(id, request)| !request.is_under_way && is_closing(id));
+    for id in cut_short.map(|(&id, _)| id).collect::<Vec<_>>() {
+        answer_portions(host, now.mono, id);
+    }
+}
+
+/// Whether these batches are too many to go in at once.
+pub(super) fn needs_portions(state: &ShardState, parts: &[ProducePart<'_>]) -> bool {
+    first_portion(parts, portion_bytes_max(state)).len() < parts.len()
+}
+
+pub(super) fn begin_portions(host: &mut ShardHost, asked: &Asked<'_>, topics: Topics, acks: Acks) {
+    let (id, began) = (asked.from.connection, asked.now.mono);
+    let RequestHeader { correlation_id, version, .. } = asked.header;
+    let Some(connection) = host.clients.connections.get_mut(&id) else { return };
+    let answer = (acks != Acks::None).then(|| connection.reserve_answer());
+    host.stages.handle_request(began, connection.arrived());
+    let (results, is_under_way) = (Vec::new(), false);
+    let request = Portioned { topics, acks, answer, version, correlation_id, began, results, is_under_way };
+    host.kafka_work.portions.requests.insert(id, request);
+}
+
+/// Lets the next portion of a request in if the one before it is settled, and answers behind the last.
+pub(super) fn produce_portions(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    request: &ProduceRequest<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let (id, bytes_max) = (asked.from.connection, portion_bytes_max(&host.state));
+    let Some(begun) = host.kafka_work.portions.requests.get(&id) else { return Flow::Next };
+    let sender = sender_of(asked, request);
+    let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request, sender.as_ref()));
+    while let Some(begun) = host.kafka_work.portions.requests.get_mut(&id) {
+        if begun.is_under_way {
+            return Flow::Wait;
         }
-        // Nothing more is read from these, as when the node stops. Their clients are told what is in, or would send that again too.
-        let is_closing =
-            |id: &ConnectionId| self.connections.get(id).is_some_and(|found| found.phase() == Phase::Closing);
-        let requests = self.portions.requests.iter();
-        let cut_short = requests.filter(|&(id, request)| !request.is_under_way && is_closing(id));
-        for id in cut_short.map(|(&id, _)| id).collect::<Vec<_>>() {
-            self.answer_portions(now.mono, id);
+        let portion = first_portion(&parts[begun.results.len()..], bytes_max);
+        if portion.is_empty() {
+            break;
         }
-    }
-
-    /// Whether these batches are too many to go in at once.
-    pub(super) fn needs_portions(&self, parts: &[ProducePart<'_>]) -> bool {
-        first_portion(parts, self.portion_bytes_max()).len() < parts.len()
-    }
-
-    pub(super) fn begin_portions(&mut self, asked: &Asked<'_>, topics: Topics, acks: Acks) {
-        let (id, began) = (asked.from.connection, asked.now.mono);
-        let RequestHeader { correlation_id, version, .. } = asked.header;
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let answer = (acks != Acks::None).then(|| connection.reserve_answer());
-        self.stages.handle_request(began, connection.arrived());
-        let (results, is_under_way) = (Vec::new(), false);
-        let request =
-            Portioned { topics, acks, answer, version, correlation_id, began, results, is_under_way };
-        self.portions.requests.insert(id, request);
-    }
-
-    /// Lets the next portion of a request in if the one before it is settled, and answers behind the last.
-    pub(super) fn produce_portions(
-        &mut self,
-        asked: &Asked<'_>,
-        request: &ProduceRequest<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let (id, bytes_max) = (asked.from.connection, self.portion_bytes_max());
-        let Some(begun) = self.portions.requests.get(&id) else { return Flow::Next };
-        let sender = sender_of(asked, request);
-        let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request, sender.as_ref()));
-        while let Some(begun) = self.portions.requests.get_mut(&id) {
-            if begun.is_under_way {
-                return Flow::Wait;
-            }
-            let portion = first_portion(&parts[begun.results.len()..], bytes_max);
-            if portion.is_empty() {
-                break;
-            }
-            // All of it may be settled before this returns.
-            begun.is_under_way = true;
-            let flow = self.produce(asked.now, asked.from, None, acks, portion.iter().copied(), effects);
-            if flow == Flow::Wait {
-                // For room: nothing of it is on its way.
-                self.portions.requests.entry(id).and_modify(|begun| begun.is_under_way = false);
-                return Flow::Wait;
-            }
-        }
-        parts.iter().for_each(|part| self.push_back(asked.now.mono, id, part.partition, part.batch.len()));
-        self.charge_produced(asked.now.mono, id, asked.body.len());
-        self.answer_portions(asked.now.mono, id);
-        Flow::Next
-    }
-
-    /// Tells what became of the batches. What has not gone in by now never will.
-    fn answer_portions(&mut self, now: Mono, id: ConnectionId) {
-        let Some(request) = self.portions.requests.remove(&id) else { return };
-        let Portioned { topics, answer, version, correlation_id, mut results, .. } = request;
-        let accepted = topics.accepted(0..topics.partitions()).len();
-        let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::UNHEARD };
-        results.resize(accepted, left_out);
-        let Some(key) = answer else {
-            let has_refused = accepted < topics.partitions();
-            if has_refused || results.iter().any(|part| part.result.is_err()) {
-                self.close_for_refused(id);
-            }
-            return;
-        };
-        let bytes =
-            topics.produced(results, self.throttle_time_ms(id)).encode(correlation_id, version).into_bytes();
-        if let Some(connection) = self.connections.get(&id) {
-            let times = ProduceTimes { arrived: connection.arrived(), settled: now };
-            self.answer_timed(key, bytes, Some(times));
+        // All of it may be settled before this returns.
+        begun.is_under_way = true;
+        let flow = host.produce(asked.now, asked.from, None, acks, portion.iter().copied(), effects);
+        if flow == Flow::Wait {
+            // For room: nothing of it is on its way.
+            host.kafka_work.portions.requests.entry(id).and_modify(|begun| begun.is_under_way = false);
+            return Flow::Wait;
         }
     }
+    parts.iter().for_each(|part| push_back(host, asked.now.mono, id, part.partition, part.batch.len()));
+    host.charge_produced(asked.now.mono, id, asked.body.len());
+    answer_portions(host, asked.now.mono, id);
+    Flow::Next
+}
 
-    fn portion_bytes_max(&self) -> usize {
-        PORTION_BYTES_MAX.min(self.store.room_bytes_max())
+/// Tells what became of the batches. What has not gone in by now never will.
+fn answer_portions(host: &mut ShardHost, now: Mono, id: ConnectionId) {
+    let Some(request) = host.kafka_work.portions.requests.remove(&id) else { return };
+    let Portioned { topics, answer, version, correlation_id, mut results, .. } = request;
+    let accepted = topics.accepted(0..topics.partitions()).len();
+    let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::UNHEARD };
+    results.resize(accepted, left_out);
+    let Some(key) = answer else {
+        let has_refused = accepted < topics.partitions();
+        if has_refused || results.iter().any(|part| part.result.is_err()) {
+            close_for_refused(&mut host.clients, id);
+        }
+        return;
+    };
+    let bytes =
+        topics.produced(results, host.throttle_time_ms(id)).encode(correlation_id, version).into_bytes();
+    if let Some(connection) = host.clients.connections.get(&id) {
+        let times = ProduceTimes { arrived: connection.arrived(), settled: now };
+        host.clients.answer_timed(key, bytes, Some(times));
     }
+}
+
+fn portion_bytes_max(state: &ShardState) -> usize {
+    PORTION_BYTES_MAX.min(state.store.room_bytes_max())
 }
 
 /// As many of these batches as go in at once; one at least, if there is one.
@@ -249,7 +250,7 @@ mod tests {
         assert!(client.answer(connection, VERSION).is_none() && !client.node.is_closed(connection));
         client.node.send_at_once([(connection, request(-1, &[&batch(5, &["a"])[..]; 18]))]);
         assert_eq!(produced(&mut client, connection), vec![(KafkaError::None, 2); 18]);
-        assert!(client.node.shard(1).portions.requests.is_empty());
+        assert!(client.node.shard(1).kafka_work.portions.requests.is_empty());
     }
 
     #[test]
@@ -299,10 +300,12 @@ mod tests {
         let connection = client.connection(0);
         let (now, host, mut effects) = (client.node.now, client.node.shard_mut(0), Vec::new());
         host.handle(now, Event::Received { connection, data: Received::Filled(sent) }, &mut effects);
-        assert!(host.portions.has_begun(connection));
+        assert!(host.kafka_work.portions.has_begun(connection));
         host.handle(now, Event::Closed { connection, unsent: Vec::new() }, &mut effects);
-        host.portions.handle_settled(now.mono, connection, Vec::new());
-        assert!(host.portions.requests.is_empty() && host.portions.deadline().is_none());
+        host.kafka_work.portions.handle_settled(now.mono, connection, Vec::new());
+        assert!(
+            host.kafka_work.portions.requests.is_empty() && host.kafka_work.portions.deadline().is_none()
+        );
     }
 
     #[test]
@@ -314,9 +317,9 @@ mod tests {
         let connection = client.connection(0);
         let (now, host) = (client.node.now, client.node.shard_mut(0));
         host.handle(now, Event::Received { connection, data: Received::Filled(sent) }, &mut Vec::new());
-        assert!(host.portions.requests[&connection].is_under_way);
+        assert!(host.kafka_work.portions.requests[&connection].is_under_way);
         // As when the node stops.
-        host.connections.get_mut(&connection).unwrap().close();
+        host.clients.connections.get_mut(&connection).unwrap().close();
         client.node.send_at_once([]);
         client.node.pass(A_WHILE);
         let codes = produced(&mut client, connection).into_iter().map(|(code, _)| code);
@@ -336,7 +339,7 @@ mod tests {
             client.node.is_closed(connection)
         });
         assert_eq!(is_closed, [false, true]);
-        assert_eq!(client.node.shard(0).slow_clients.cut_off(), 1);
+        assert_eq!(client.node.shard(0).clients.slow_clients.cut_off(), 1);
 
         // Nothing but batches makes a request so large.
         let mut metadata = BytesMut::from(&(17_i32 << 20).to_be_bytes()[..]);
@@ -345,6 +348,6 @@ mod tests {
         let connection = client.connection(0);
         client.node.send_at_once([(connection, metadata)]);
         assert!(client.node.is_closed(connection));
-        assert_eq!(client.node.shard(0).slow_clients.cut_off(), 2);
+        assert_eq!(client.node.shard(0).clients.slow_clients.cut_off(), 2);
     }
 }

@@ -11,14 +11,23 @@ use ringmain_wire::kafka::produce::{
 use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 
 use super::brokers::Broker;
+use super::brokers::refuse_led_elsewhere;
 use super::errors::code_of;
 use super::form::Kept;
+use super::portions::begin_portions;
+use super::portions::needs_portions;
+use super::portions::produce_portions;
+use super::respond;
+use super::topics::asked_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::transactions::ID_DENIED;
+use super::transactions::check_versions;
+use super::transactions::may_transact;
 use super::{Asked, Closing};
 use crate::data::produce::is_too_large;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart, RefusedRecord};
 use crate::host::ShardHost;
+use crate::host::components::{Clients, DataPath};
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -31,99 +40,98 @@ const VERSION_OF_ABORTING: i16 = 11;
 /// and from this one on a batch makes its partition belong to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 12;
 
-impl ShardHost {
-    pub(super) fn kafka_produce(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: ProduceRequest<'_> = asked.decode()?;
-        if self.portions.has_begun(asked.from.connection) {
-            return Ok(self.produce_portions(asked, &request, effects));
-        }
-        if request.transactional_id.is_some() {
-            self.check_versions(asked)?;
-        }
-        let of = |topic: &TopicProduceData<'_>| {
-            self.asked_topic(asked, topic.name, topic.partition_data.iter().map(|part| part.index).collect())
-        };
-        let mut topics = Topics::new(request.topic_data.iter().map(of));
-        let acks = match request.acks {
-            0 => Acks::None,
-            1 => Acks::Leader,
-            -1 => Acks::All,
-            _ => {
-                (0..topics.partitions())
-                    .for_each(|place| topics.refuse(place, KafkaError::InvalidRequiredAcks));
-                return Ok(self.answer_refused(asked, Acks::All, &topics));
-            }
-        };
-        topics.refuse_unknown(code_of(self.why_unknown()));
-        self.refuse_led_elsewhere(asked.from, &mut topics);
-        if asked.header.version < VERSION_OF_ZSTD {
-            let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-            let compressed = parts.enumerate().filter(|(_, part)| {
-                BatchHeader::parse(batch_of(part)).is_ok_and(|header| header.codec() == Ok(Codec::Zstd))
-            });
-            compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
-        }
-        if request.transactional_id.is_some_and(|id| !self.may_transact(asked, id)) {
-            (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
-        }
-        self.keep_order(asked, &mut topics, &request);
-        let sender = sender_of(asked, &request);
-        let parts = accepted_parts(&topics, &request, sender.as_ref());
-        if parts.is_empty() {
-            return Ok(self.answer_refused(asked, acks, &topics));
-        }
-        if self.needs_portions(&parts) {
-            self.begin_portions(asked, topics, acks);
-            return Ok(self.produce_portions(asked, &request, effects));
-        }
-        let has_refused = parts.len() < topics.partitions();
-        let form = asked.keep(Kept::Produce(topics));
-        let flow = self.produce(asked.now, asked.from, Some(form), acks, parts.into_iter(), effects);
-        if flow == Flow::Next {
-            self.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
-        }
-        if flow == Flow::Next && acks == Acks::None && has_refused {
-            self.close_for_refused(asked.from.connection);
-        }
-        Ok(flow)
+pub(super) fn kafka_produce(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: ProduceRequest<'_> = asked.decode()?;
+    if host.kafka_work.portions.has_begun(asked.from.connection) {
+        return Ok(produce_portions(host, asked, &request, effects));
     }
-
-    /// What is refused before its partition's shard hears of it is not to be overtaken by what its producer has sent behind it.
-    fn keep_order(&mut self, asked: &Asked<'_>, topics: &mut Topics, request: &ProduceRequest<'_>) {
-        let parts = request.topic_data.iter().flat_map(|topic| {
-            topic.partition_data.iter().map(|part| ((topic.name, part.index), batch_of(part)))
+    if request.transactional_id.is_some() {
+        check_versions(host, asked)?;
+    }
+    let of = |topic: &TopicProduceData<'_>| {
+        asked_topic(host, asked, topic.name, topic.partition_data.iter().map(|part| part.index).collect())
+    };
+    let mut topics = Topics::new(request.topic_data.iter().map(of));
+    let acks = match request.acks {
+        0 => Acks::None,
+        1 => Acks::Leader,
+        -1 => Acks::All,
+        _ => {
+            (0..topics.partitions()).for_each(|place| topics.refuse(place, KafkaError::InvalidRequiredAcks));
+            return Ok(answer_refused(host, asked, Acks::All, &topics));
+        }
+    };
+    topics.refuse_unknown(code_of(host.state.why_unknown()));
+    refuse_led_elsewhere(host, asked.from, &mut topics);
+    if asked.header.version < VERSION_OF_ZSTD {
+        let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+        let compressed = parts.enumerate().filter(|(_, part)| {
+            BatchHeader::parse(batch_of(part)).is_ok_and(|header| header.codec() == Ok(Codec::Zstd))
         });
-        for (place, (named, batch)) in parts.enumerate() {
-            if topics.is_refused(place) || is_too_large(batch) {
-                self.refusals.note(asked.now.mono, asked.from.connection, named, batch);
-            } else if self.refusals.is_behind(asked.now.mono, asked.from.connection, named, batch) {
-                topics.note_behind_refused(place);
-            }
-        }
+        compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
     }
+    if request.transactional_id.is_some_and(|id| !may_transact(host, asked, id)) {
+        (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
+    }
+    keep_order(&mut host.data, asked, &mut topics, &request);
+    let sender = sender_of(asked, &request);
+    let parts = accepted_parts(&topics, &request, sender.as_ref());
+    if parts.is_empty() {
+        return Ok(answer_refused(host, asked, acks, &topics));
+    }
+    if needs_portions(&host.state, &parts) {
+        begin_portions(host, asked, topics, acks);
+        return Ok(produce_portions(host, asked, &request, effects));
+    }
+    let has_refused = parts.len() < topics.partitions();
+    let form = asked.keep(Kept::Produce(topics));
+    let flow = host.produce(asked.now, asked.from, Some(form), acks, parts.into_iter(), effects);
+    if flow == Flow::Next {
+        host.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
+    }
+    if flow == Flow::Next && acks == Acks::None && has_refused {
+        close_for_refused(&mut host.clients, asked.from.connection);
+    }
+    Ok(flow)
+}
 
-    /// Nothing is left to be appended.
-    fn answer_refused(&mut self, asked: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
-        // Another node may lead its partitions since it began to wait for room.
-        self.congestion.forget(asked.from.connection);
-        self.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
-        if acks != Acks::None {
-            return self.respond(asked, &topics.produced([], self.throttle_time_ms(asked.from.connection)));
+/// What is refused before its partition's shard hears of it is not to be overtaken by what its producer has sent behind it.
+fn keep_order(data: &mut DataPath, asked: &Asked<'_>, topics: &mut Topics, request: &ProduceRequest<'_>) {
+    let parts = request
+        .topic_data
+        .iter()
+        .flat_map(|topic| topic.partition_data.iter().map(|part| ((topic.name, part.index), batch_of(part))));
+    for (place, (named, batch)) in parts.enumerate() {
+        if topics.is_refused(place) || is_too_large(batch) {
+            data.refusals.note(asked.now.mono, asked.from.connection, named, batch);
+        } else if data.refusals.is_behind(asked.now.mono, asked.from.connection, named, batch) {
+            topics.note_behind_refused(place);
         }
-        if topics.partitions() > 0 {
-            self.close_for_refused(asked.from.connection);
-        }
-        Flow::Next
     }
+}
 
-    /// Nobody would be told: the client notices the lost connection and refreshes its metadata, as with Kafka.
-    pub(super) fn close_for_refused(&mut self, id: ConnectionId) {
-        self.connections.entry(id).and_modify(Connection::close);
+/// Nothing is left to be appended.
+fn answer_refused(host: &mut ShardHost, asked: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
+    // Another node may lead its partitions since it began to wait for room.
+    host.data.congestion.forget(asked.from.connection);
+    host.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
+    if acks != Acks::None {
+        let throttle_time_ms = host.throttle_time_ms(asked.from.connection);
+        return respond(&mut host.clients, asked, &topics.produced([], throttle_time_ms));
     }
+    if topics.partitions() > 0 {
+        close_for_refused(&mut host.clients, asked.from.connection);
+    }
+    Flow::Next
+}
+
+/// Nobody would be told: the client notices the lost connection and refreshes its metadata, as with Kafka.
+pub(super) fn close_for_refused(clients: &mut Clients, id: ConnectionId) {
+    clients.connections.entry(id).and_modify(Connection::close);
 }
 
 /// Its producer, if a request names a transactional id.

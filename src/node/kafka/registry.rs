@@ -8,7 +8,51 @@ use ringmain_access::permissions::Operation::{
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::Api;
 
+use super::add_offsets_to_txn;
+use super::add_partitions_to_txn;
+use super::alter_configs;
+use super::alter_partition_reassignments;
+use super::api_versions;
+use super::consumer_group_describe;
+use super::consumer_group_heartbeat;
+use super::create_partitions;
+use super::create_topics;
+use super::delete_groups;
+use super::delete_records;
+use super::delete_topics;
+use super::describe_client_quotas;
+use super::describe_cluster;
+use super::describe_configs;
+use super::describe_groups;
+use super::describe_log_dirs;
+use super::describe_producers;
+use super::describe_quorum;
+use super::describe_topic_partitions;
+use super::describe_transactions;
+use super::end_txn;
+use super::fetch;
+use super::find_coordinator;
+use super::heartbeat;
+use super::incremental_alter_configs;
+use super::init_producer_id;
+use super::join_group;
+use super::leave_group;
+use super::list_config_resources;
+use super::list_groups;
+use super::list_offsets;
+use super::list_partition_reassignments;
+use super::list_transactions;
+use super::metadata;
 use super::needs::{self, Needs};
+use super::offset_commit;
+use super::offset_delete;
+use super::offset_fetch;
+use super::offset_for_leader_epoch;
+use super::produce;
+use super::sasl;
+use super::sync_group;
+use super::txn_offset_commit;
+use super::write_txn_markers;
 use super::{Asked, Closing, acls, alter_client_quotas, alter_replica_log_dirs, elect_leaders, users};
 use crate::host::ShardHost;
 use crate::host::audit::Impact::{self, Audited, ReadOnly, Traffic};
@@ -35,28 +79,28 @@ pub(super) const ROWS: &[Row] = &[
         versions: 3..=12,
         needs: Needs::Topics(Write),
         impact: Traffic,
-        handle: ShardHost::kafka_produce,
+        handle: produce::kafka_produce,
     },
     Row {
         api: Api::Fetch,
         versions: 4..=18,
         needs: Needs::Topics(Read),
         impact: ReadOnly,
-        handle: ShardHost::kafka_fetch,
+        handle: fetch::kafka_fetch,
     },
     Row {
         api: Api::ListOffsets,
         versions: 1..=10,
         needs: Needs::Topics(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_list_offsets,
+        handle: list_offsets::kafka_list_offsets,
     },
     Row {
         api: Api::Metadata,
         versions: 0..=13,
         needs: Needs::Topics(Describe),
         impact: Audited,
-        handle: ShardHost::kafka_metadata,
+        handle: metadata::kafka_metadata,
     },
     // From version 10 on they go by topic ids.
     Row {
@@ -64,56 +108,56 @@ pub(super) const ROWS: &[Row] = &[
         versions: 2..=9,
         needs: Needs::GroupsAndTopics(Read, Read),
         impact: Audited,
-        handle: ShardHost::kafka_offset_commit,
+        handle: offset_commit::kafka_offset_commit,
     },
     Row {
         api: Api::OffsetFetch,
         versions: 1..=9,
         needs: Needs::GroupsAndTopics(Describe, Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_offset_fetch,
+        handle: offset_fetch::kafka_offset_fetch,
     },
     Row {
         api: Api::FindCoordinator,
         versions: 0..=6,
         needs: Needs::Each(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_find_coordinator,
+        handle: find_coordinator::kafka_find_coordinator,
     },
     Row {
         api: Api::JoinGroup,
         versions: 0..=9,
         needs: Needs::Groups(Read),
         impact: Traffic,
-        handle: ShardHost::kafka_join_group,
+        handle: join_group::kafka_join_group,
     },
     Row {
         api: Api::Heartbeat,
         versions: 0..=4,
         needs: Needs::Groups(Read),
         impact: Traffic,
-        handle: ShardHost::kafka_heartbeat,
+        handle: heartbeat::kafka_heartbeat,
     },
     Row {
         api: Api::LeaveGroup,
         versions: 0..=5,
         needs: Needs::Groups(Read),
         impact: Audited,
-        handle: ShardHost::kafka_leave_group,
+        handle: leave_group::kafka_leave_group,
     },
     Row {
         api: Api::SyncGroup,
         versions: 0..=5,
         needs: Needs::Groups(Read),
         impact: Traffic,
-        handle: ShardHost::kafka_sync_group,
+        handle: sync_group::kafka_sync_group,
     },
     Row {
         api: Api::DescribeGroups,
         versions: 0..=6,
         needs: Needs::Groups(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_groups,
+        handle: describe_groups::kafka_describe_groups,
     },
     // Who may describe the cluster sees all groups.
     Row {
@@ -121,14 +165,14 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=5,
         needs: Needs::Groups(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_list_groups,
+        handle: list_groups::kafka_list_groups,
     },
     Row {
         api: Api::SaslHandshake,
         versions: 0..=1,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: ShardHost::kafka_sasl_handshake,
+        handle: sasl::kafka_sasl_handshake,
     },
     // Clients of Kafka 4.4 begin with version 5.
     Row {
@@ -136,28 +180,28 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=5,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: ShardHost::kafka_api_versions,
+        handle: api_versions::kafka_api_versions,
     },
     Row {
         api: Api::CreateTopics,
         versions: 2..=7,
         needs: Needs::TopicsOrCluster(Create, Create),
         impact: Audited,
-        handle: ShardHost::kafka_create_topics,
+        handle: create_topics::kafka_create_topics,
     },
     Row {
         api: Api::DeleteTopics,
         versions: 1..=6,
         needs: Needs::TopicsOrCluster(Delete, Delete),
         impact: Audited,
-        handle: ShardHost::kafka_delete_topics,
+        handle: delete_topics::kafka_delete_topics,
     },
     Row {
         api: Api::DeleteRecords,
         versions: 0..=2,
         needs: Needs::Topics(Delete),
         impact: Audited,
-        handle: ShardHost::kafka_delete_records,
+        handle: delete_records::kafka_delete_records,
     },
     // Write on any topic at all, or IdempotentWrite of the cluster, is enough.
     Row {
@@ -165,14 +209,14 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=5,
         needs: Needs::Each(Write),
         impact: Audited,
-        handle: ShardHost::kafka_init_producer_id,
+        handle: init_producer_id::kafka_init_producer_id,
     },
     Row {
         api: Api::OffsetForLeaderEpoch,
         versions: 2..=4,
         needs: Needs::TopicsOrCluster(Describe, ClusterAction),
         impact: ReadOnly,
-        handle: ShardHost::kafka_offset_for_leader_epoch,
+        handle: offset_for_leader_epoch::kafka_offset_for_leader_epoch,
     },
     // Later versions are for Kafka's brokers among themselves.
     Row {
@@ -180,21 +224,21 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=3,
         needs: Needs::Transaction(Write),
         impact: Traffic,
-        handle: ShardHost::kafka_add_partitions_to_txn,
+        handle: add_partitions_to_txn::kafka_add_partitions_to_txn,
     },
     Row {
         api: Api::AddOffsetsToTxn,
         versions: 0..=4,
         needs: Needs::Transaction(Read),
         impact: Traffic,
-        handle: ShardHost::kafka_add_offsets_to_txn,
+        handle: add_offsets_to_txn::kafka_add_offsets_to_txn,
     },
     Row {
         api: Api::EndTxn,
         versions: 0..=5,
         needs: Needs::Transaction(Write),
         impact: Traffic,
-        handle: ShardHost::kafka_end_txn,
+        handle: end_txn::kafka_end_txn,
     },
     // ClusterAction of the cluster is enough, too.
     Row {
@@ -202,210 +246,210 @@ pub(super) const ROWS: &[Row] = &[
         versions: 1..=1,
         needs: Needs::Each(Alter),
         impact: Audited,
-        handle: ShardHost::kafka_write_txn_markers,
+        handle: write_txn_markers::kafka_write_txn_markers,
     },
     Row {
         api: Api::TxnOffsetCommit,
         versions: 0..=5,
         needs: Needs::Transaction(Read),
         impact: Audited,
-        handle: ShardHost::kafka_txn_offset_commit,
+        handle: txn_offset_commit::kafka_txn_offset_commit,
     },
     Row {
         api: Api::DescribeAcls,
         versions: 1..=3,
         needs: Needs::Cluster(Describe, needs::refuse_acls),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_acls,
+        handle: acls::kafka_describe_acls,
     },
     Row {
         api: Api::CreateAcls,
         versions: 1..=3,
         needs: Needs::Cluster(Alter, acls::refuse_creations),
         impact: Audited,
-        handle: ShardHost::kafka_create_acls,
+        handle: acls::kafka_create_acls,
     },
     Row {
         api: Api::DeleteAcls,
         versions: 1..=3,
         needs: Needs::Cluster(Alter, acls::refuse_deletions),
         impact: Audited,
-        handle: ShardHost::kafka_delete_acls,
+        handle: acls::kafka_delete_acls,
     },
     Row {
         api: Api::DescribeConfigs,
         versions: 1..=4,
         needs: Needs::Each(DescribeConfigs),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_configs,
+        handle: describe_configs::kafka_describe_configs,
     },
     Row {
         api: Api::AlterConfigs,
         versions: 0..=2,
         needs: Needs::Each(AlterConfigs),
         impact: Audited,
-        handle: ShardHost::kafka_alter_configs,
+        handle: alter_configs::kafka_alter_configs,
     },
     Row {
         api: Api::AlterReplicaLogDirs,
         versions: 1..=2,
         needs: Needs::Cluster(Alter, alter_replica_log_dirs::refuse),
         impact: ReadOnly,
-        handle: ShardHost::kafka_alter_replica_log_dirs,
+        handle: alter_replica_log_dirs::kafka_alter_replica_log_dirs,
     },
     Row {
         api: Api::DescribeLogDirs,
         versions: 1..=4,
         needs: Needs::Cluster(Describe, needs::refuse_log_dirs),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_log_dirs,
+        handle: describe_log_dirs::kafka_describe_log_dirs,
     },
     Row {
         api: Api::SaslAuthenticate,
         versions: 0..=2,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: ShardHost::kafka_sasl_authenticate,
+        handle: sasl::kafka_sasl_authenticate,
     },
     Row {
         api: Api::CreatePartitions,
         versions: 0..=3,
         needs: Needs::Topics(Alter),
         impact: Audited,
-        handle: ShardHost::kafka_create_partitions,
+        handle: create_partitions::kafka_create_partitions,
     },
     Row {
         api: Api::DeleteGroups,
         versions: 0..=2,
         needs: Needs::Groups(Delete),
         impact: Audited,
-        handle: ShardHost::kafka_delete_groups,
+        handle: delete_groups::kafka_delete_groups,
     },
     Row {
         api: Api::ElectLeaders,
         versions: 0..=2,
         needs: Needs::Cluster(Alter, elect_leaders::refuse),
         impact: Audited,
-        handle: ShardHost::kafka_elect_leaders,
+        handle: elect_leaders::kafka_elect_leaders,
     },
     Row {
         api: Api::IncrementalAlterConfigs,
         versions: 0..=1,
         needs: Needs::Each(AlterConfigs),
         impact: Audited,
-        handle: ShardHost::kafka_incremental_alter_configs,
+        handle: incremental_alter_configs::kafka_incremental_alter_configs,
     },
     Row {
         api: Api::AlterPartitionReassignments,
         versions: 0..=1,
         needs: Needs::Cluster(Alter, needs::refuse_moves),
         impact: Audited,
-        handle: ShardHost::kafka_alter_partition_reassignments,
+        handle: alter_partition_reassignments::kafka_alter_partition_reassignments,
     },
     Row {
         api: Api::ListPartitionReassignments,
         versions: 0..=0,
         needs: Needs::Cluster(Describe, needs::refuse_reassignments),
         impact: ReadOnly,
-        handle: ShardHost::kafka_list_partition_reassignments,
+        handle: list_partition_reassignments::kafka_list_partition_reassignments,
     },
     Row {
         api: Api::OffsetDelete,
         versions: 0..=0,
         needs: Needs::GroupsAndTopics(Delete, Read),
         impact: Audited,
-        handle: ShardHost::kafka_offset_delete,
+        handle: offset_delete::kafka_offset_delete,
     },
     Row {
         api: Api::DescribeClientQuotas,
         versions: 0..=1,
         needs: Needs::Cluster(DescribeConfigs, needs::refuse_quotas),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_quotas,
+        handle: describe_client_quotas::kafka_describe_quotas,
     },
     Row {
         api: Api::AlterClientQuotas,
         versions: 0..=1,
         needs: Needs::Cluster(AlterConfigs, alter_client_quotas::refuse),
         impact: Audited,
-        handle: ShardHost::kafka_alter_quotas,
+        handle: alter_client_quotas::kafka_alter_quotas,
     },
     Row {
         api: Api::DescribeUserScramCredentials,
         versions: 0..=0,
         needs: Needs::Cluster(Describe, needs::refuse_users),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_users,
+        handle: users::kafka_describe_users,
     },
     Row {
         api: Api::AlterUserScramCredentials,
         versions: 0..=0,
         needs: Needs::Cluster(Alter, users::refuse),
         impact: Audited,
-        handle: ShardHost::kafka_alter_users,
+        handle: users::kafka_alter_users,
     },
     Row {
         api: Api::DescribeQuorum,
         versions: 0..=2,
         needs: Needs::Cluster(Describe, needs::refuse_quorum),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_quorum,
+        handle: describe_quorum::kafka_describe_quorum,
     },
     Row {
         api: Api::DescribeCluster,
         versions: 0..=2,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_cluster,
+        handle: describe_cluster::kafka_describe_cluster,
     },
     Row {
         api: Api::DescribeProducers,
         versions: 0..=0,
         needs: Needs::Topics(Read),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_producers,
+        handle: describe_producers::kafka_describe_producers,
     },
     Row {
         api: Api::DescribeTransactions,
         versions: 0..=0,
         needs: Needs::Each(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_transactions,
+        handle: describe_transactions::kafka_describe_transactions,
     },
     Row {
         api: Api::ListTransactions,
         versions: 0..=2,
         needs: Needs::Each(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_list_transactions,
+        handle: list_transactions::kafka_list_transactions,
     },
     Row {
         api: Api::ConsumerGroupHeartbeat,
         versions: 0..=1,
         needs: Needs::GroupsAndTopics(Read, Describe),
         impact: Traffic,
-        handle: ShardHost::kafka_consumer_group_heartbeat,
+        handle: consumer_group_heartbeat::kafka_consumer_group_heartbeat,
     },
     Row {
         api: Api::ConsumerGroupDescribe,
         versions: 0..=1,
         needs: Needs::GroupsAndTopics(Describe, Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_consumer_group_describe,
+        handle: consumer_group_describe::kafka_consumer_group_describe,
     },
     Row {
         api: Api::ListConfigResources,
         versions: 0..=1,
         needs: Needs::Cluster(DescribeConfigs, needs::refuse_config_resources),
         impact: ReadOnly,
-        handle: ShardHost::kafka_list_config_resources,
+        handle: list_config_resources::kafka_list_config_resources,
     },
     Row {
         api: Api::DescribeTopicPartitions,
         versions: 0..=0,
         needs: Needs::Topics(Describe),
         impact: ReadOnly,
-        handle: ShardHost::kafka_describe_topic_partitions,
+        handle: describe_topic_partitions::kafka_describe_topic_partitions,
     },
 ];
 

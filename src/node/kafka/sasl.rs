@@ -12,7 +12,9 @@ use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeRe
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
 use super::form::{Form, Kept};
+use super::respond;
 use super::{Asked, Closing};
+use crate::host::components::AccessControl;
 use crate::host::connection::{AnswerKey, Connection};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -32,131 +34,139 @@ pub(super) const fn is_of_logins(api: Api) -> bool {
     matches!(api, Api::SaslHandshake | Api::SaslAuthenticate)
 }
 
-impl ShardHost {
-    pub(super) fn kafka_sasl_handshake(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        if self.login_desk.logins.demand == Demand::Off {
-            return Err(Closing::NotServed);
-        }
-        let request: SaslHandshakeRequest<'_> = asked.decode()?;
-        let offered = || Way::offered(asked.from.is_encrypted());
-        let way = offered().find(|(name, _)| *name == request.mechanism).map(|(_, way)| way);
-        let error_code = match way {
-            None => KafkaError::UnsupportedSaslMechanism,
-            Some(way) if self.begin_login(asked.now.mono, asked.from, way) => KafkaError::None,
-            Some(_) => KafkaError::IllegalSaslState,
+pub(super) fn kafka_sasl_handshake(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    if host.access.login_desk.logins.demand == Demand::Off {
+        return Err(Closing::NotServed);
+    }
+    let request: SaslHandshakeRequest<'_> = asked.decode()?;
+    let offered = || Way::offered(asked.from.is_encrypted());
+    let way = offered().find(|(name, _)| *name == request.mechanism).map(|(_, way)| way);
+    let error_code = match way {
+        None => KafkaError::UnsupportedSaslMechanism,
+        Some(way) if host.clients.begin_login(asked.now.mono, asked.from, way) => KafkaError::None,
+        Some(_) => KafkaError::IllegalSaslState,
+    };
+    let mechanisms = offered().map(|(name, _)| name.into()).collect();
+    let flow = respond(&mut host.clients, asked, &SaslHandshakeResponse { error_code, mechanisms });
+    if way.is_none() {
+        host.dismiss(asked.now.mono, asked.from.connection);
+    } else if error_code == KafkaError::None
+        && asked.header.version == 0
+        && let Some(connection) = host.clients.connections.get_mut(&asked.from.connection)
+    {
+        connection.admission.speaks_bare_sasl = true;
+    }
+    Ok(flow)
+}
+
+pub(super) fn kafka_sasl_authenticate(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    if host.access.login_desk.logins.demand == Demand::Off {
+        return Err(Closing::NotServed);
+    }
+    let request: SaslAuthenticateRequest<'_> = asked.decode()?;
+    let has_begun = host
+        .clients
+        .connections
+        .get(&asked.from.connection)
+        .is_some_and(|connection| connection.admission.login.way().is_some());
+    if !has_begun {
+        let response = SaslAuthenticateResponse {
+            error_code: KafkaError::IllegalSaslState,
+            error_message: Some(
+                "SaslAuthenticate request received after successful authentication, or before SaslHandshake"
+                    .into(),
+            ),
+            ..Default::default()
         };
-        let mechanisms = offered().map(|(name, _)| name.into()).collect();
-        let flow = self.respond(asked, &SaslHandshakeResponse { error_code, mechanisms });
-        if way.is_none() {
-            self.dismiss(asked.now.mono, asked.from.connection);
-        } else if error_code == KafkaError::None
-            && asked.header.version == 0
-            && let Some(connection) = self.connections.get_mut(&asked.from.connection)
-        {
-            connection.admission.speaks_bare_sasl = true;
-        }
-        Ok(flow)
+        return Ok(respond(&mut host.clients, asked, &response));
     }
-
-    pub(super) fn kafka_sasl_authenticate(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        if self.login_desk.logins.demand == Demand::Off {
-            return Err(Closing::NotServed);
+    match host.go_on_with_login(asked.now.mono, asked.from, request.auth_bytes) {
+        Ok(Step::Challenge(message)) => {
+            let auth_bytes = message.as_bytes();
+            Ok(respond(
+                &mut host.clients,
+                asked,
+                &SaslAuthenticateResponse { auth_bytes, ..Default::default() },
+            ))
         }
-        let request: SaslAuthenticateRequest<'_> = asked.decode()?;
-        let has_begun = self
-            .connections
-            .get(&asked.from.connection)
-            .is_some_and(|connection| connection.admission.login.way().is_some());
-        if !has_begun {
-            let response = SaslAuthenticateResponse {
-                error_code: KafkaError::IllegalSaslState,
-                error_message: Some("SaslAuthenticate request received after successful authentication, or before SaslHandshake".into()),
-                ..Default::default()
-            };
-            return Ok(self.respond(asked, &response));
+        Ok(Step::Known(_, message)) => {
+            Ok(respond(&mut host.clients, asked, &authenticated_response(&host.access, message.as_bytes())))
         }
-        match self.go_on_with_login(asked.now.mono, asked.from, request.auth_bytes) {
-            Ok(Step::Challenge(message)) => {
-                let auth_bytes = message.as_bytes();
-                Ok(self.respond(asked, &SaslAuthenticateResponse { auth_bytes, ..Default::default() }))
-            }
-            Ok(Step::Known(_, message)) => Ok(self.respond(asked, &self.known(message.as_bytes()))),
-            Ok(Step::Check(check)) => {
-                self.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
-                Ok(Flow::Next)
-            }
-            // Clients come back when nobody answers, and give up for good on a refusal.
-            Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
-            Err(_) => {
-                let flow = self.respond(asked, &refused());
-                self.dismiss(asked.now.mono, asked.from.connection);
-                Ok(flow)
-            }
+        Ok(Step::Check(check)) => {
+            host.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
+            Ok(Flow::Next)
+        }
+        // Clients come back when nobody answers, and give up for good on a refusal.
+        Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
+        Err(_) => {
+            let flow = respond(&mut host.clients, asked, &refused());
+            host.dismiss(asked.now.mono, asked.from.connection);
+            Ok(flow)
         }
     }
+}
 
-    /// What a client is told that has logged in: also when it has to do so again.
-    fn known<'a>(&self, auth_bytes: &'a [u8]) -> SaslAuthenticateResponse<'a> {
-        let lifetime = self.login_desk.logins.lifetime.unwrap_or_default();
-        let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
-        SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }
-    }
+/// What a client is told that has logged in: also when it has to do so again.
+fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> SaslAuthenticateResponse<'a> {
+    let lifetime = access.login_desk.logins.lifetime.unwrap_or_default();
+    let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
+    SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }
+}
 
-    /// A message of a login without a request around it.
-    pub(super) fn handle_bare_sasl(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        message: &[u8],
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let answer = match self.go_on_with_login(now, from, message) {
-            Ok(Step::Challenge(answer) | Step::Known(_, answer)) => bare(answer.as_bytes()),
-            Ok(Step::Check(check)) => {
-                let kept = Kept::Login { is_bare: true };
-                let form = Form { version: 0, correlation_id: 0, kept };
-                self.check_password(from, reply::Form::Kafka(form), check, effects);
-                return Flow::Next;
-            }
-            // There is no way to say it.
-            Err(_) => {
-                self.connections.entry(from.connection).and_modify(Connection::close);
-                return Flow::Next;
-            }
-        };
-        self.answer_at_once(from.connection, answer);
-        Flow::Next
-    }
-
-    /// A password that was sent as it is has been checked.
-    pub(crate) fn answer_kafka_login(
-        &mut self,
-        now: Mono,
-        key: AnswerKey,
-        form: Form,
-        known: Result<(), Refusal>,
-    ) {
-        let Kept::Login { is_bare } = form.kept else { unreachable!("only logins wait for that") };
-        match known {
-            Ok(()) if is_bare => self.answer_own(key, bare(&[])),
-            Ok(()) => self.answer_own(key, form.encode(&self.known(&[]))),
-            Err(refusal) if !is_bare && refusal != Refusal::NotNow => {
-                self.answer_own(key, form.encode(&refused()));
-            }
-            // There is no way to say it, or nothing to say.
-            Err(_) => self.answer(key, Vec::new()),
+/// A message of a login without a request around it.
+pub(super) fn handle_bare_sasl(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    message: &[u8],
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let answer = match host.go_on_with_login(now, from, message) {
+        Ok(Step::Challenge(answer) | Step::Known(_, answer)) => bare(answer.as_bytes()),
+        Ok(Step::Check(check)) => {
+            let kept = Kept::Login { is_bare: true };
+            let form = Form { version: 0, correlation_id: 0, kept };
+            host.check_password(from, reply::Form::Kafka(form), check, effects);
+            return Flow::Next;
         }
-        if known.is_err() {
-            self.dismiss(now, key.connection);
+        // There is no way to say it.
+        Err(_) => {
+            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+            return Flow::Next;
         }
+    };
+    host.clients.answer_at_once(from.connection, answer);
+    Flow::Next
+}
+
+/// A password that was sent as it is has been checked.
+pub(crate) fn answer_kafka_login(
+    host: &mut ShardHost,
+    now: Mono,
+    key: AnswerKey,
+    form: Form,
+    known: Result<(), Refusal>,
+) {
+    let Kept::Login { is_bare } = form.kept else { unreachable!("only logins wait for that") };
+    match known {
+        Ok(()) if is_bare => host.clients.answer_own(key, bare(&[])),
+        Ok(()) => host.clients.answer_own(key, form.encode(&authenticated_response(&host.access, &[]))),
+        Err(refusal) if !is_bare && refusal != Refusal::NotNow => {
+            host.clients.answer_own(key, form.encode(&refused()));
+        }
+        // There is no way to say it, or nothing to say.
+        Err(_) => host.answer(key, Vec::new()),
+    }
+    if known.is_err() {
+        host.dismiss(now, key.connection);
     }
 }
 
@@ -319,7 +329,7 @@ mod tests {
         let connection = client.node.connect(1, Listener::Kafka);
         assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
         let set = |user| Change::SetUser { name: "ann".to_owned(), user, secret: Secret::default() };
-        let ann = client.node.shard(0).catalog.users().get("ann").unwrap().clone();
+        let ann = client.node.shard(0).state.catalog.users().get("ann").unwrap().clone();
         client.node.apply(&set(User { is_super: false, ..ann }));
         assert!(is_served(&mut client, connection));
         let new = Credentials::of_password(Mechanism::Sha512, "chalk", b"salt".to_vec(), 4_096).unwrap();
@@ -345,7 +355,7 @@ mod tests {
     fn clients_log_in_again_in_time_or_are_cut_off() {
         let mut client = client();
         let lifetime = Duration::from_secs(60);
-        client.node.shard_mut(0).login_desk.logins =
+        client.node.shard_mut(0).access.login_desk.logins =
             Logins::new(Demand::Required, &[7; 32]).with_lifetime(Some(lifetime));
         let [renewed, forgetful] = [0; 2].map(|shard| client.node.connect(shard, Listener::Kafka));
         for connection in [renewed, forgetful] {
@@ -368,7 +378,7 @@ mod tests {
         assert!(is_served(&mut client, renewed));
         client.node.pass(Duration::from_secs(2));
         let other = User {
-            logins: client.node.shard(0).catalog.users().get("ann").unwrap().logins.clone(),
+            logins: client.node.shard(0).state.catalog.users().get("ann").unwrap().logins.clone(),
             ..User::default()
         };
         client.node.apply(&Change::SetUser {
@@ -383,7 +393,7 @@ mod tests {
     #[test]
     fn who_has_logged_in_is_told_when_to_do_so_again() {
         let mut client = client();
-        client.node.shard_mut(0).login_desk.logins =
+        client.node.shard_mut(0).access.login_desk.logins =
             Logins::new(Demand::Required, &[7; 32]).with_lifetime(Some(Duration::from_secs(60)));
         let connection = client.node.connect(0, Listener::KafkaTls);
         assert_eq!(choose(&mut client, connection, 1, "PLAIN"), KafkaError::None);
@@ -407,17 +417,18 @@ mod tests {
         for demand in [Demand::Optional, Demand::Required] {
             let mut client = client();
             let rules = UserRules::parse("RULE:CN=(b.*)/$1/").unwrap();
-            client.node.shard_mut(0).login_desk.logins =
+            client.node.shard_mut(0).access.login_desk.logins =
                 Logins::new(demand, &[7; 32]).with_certificates(Some(rules));
             let [bob, undescribed, without] = [shown("bob"), shown("ann"), Encryption::default()]
                 .map(|encryption| client.node.accept(0, Listener::KafkaTls, Some(encryption)));
-            let users = [bob, undescribed, without]
-                .map(|connection| client.node.shard(0).connections[&connection].client().user.clone());
+            let users = [bob, undescribed, without].map(|connection| {
+                client.node.shard(0).clients.connections[&connection].client().user.clone()
+            });
             assert_eq!(users, [Some("bob".into()), None, None]);
 
             assert!(is_served(&mut client, bob));
             assert!(!is_served(&mut client, undescribed) && client.node.is_closed(undescribed));
-            assert_eq!(client.node.shard(0).login_desk.failed(), 1, "it is told why");
+            assert_eq!(client.node.shard(0).access.login_desk.failed(), 1, "it is told why");
             // A login does as well, and goes before a certificate.
             for connection in [without, bob] {
                 assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));

@@ -5,6 +5,7 @@ use ringmain_shard::event::Listener;
 use super::brokers::broker_id;
 use super::disk_room::DiskRoom;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
 /// Settings of the Kafka listener.
@@ -69,17 +70,17 @@ impl ShardHost {
         self.kafka = settings;
         self
     }
+}
 
-    /// Names this cluster, as Kafka writes it.
-    pub(super) fn kafka_cluster_id(&self) -> String {
-        // A node has the id of a cluster that it has joined from that one's metadata.
-        uuid(&self.catalog.cluster().unwrap_or(self.identity.cluster_id))
-    }
+/// Names this cluster, as Kafka writes it.
+pub(super) fn kafka_cluster_id(state: &ShardState) -> String {
+    // A node has the id of a cluster that it has joined from that one's metadata.
+    uuid(&state.catalog.cluster().unwrap_or(state.identity.cluster_id))
+}
 
-    /// This node, as Kafka numbers it.
-    pub(super) fn kafka_node_id(&self) -> i32 {
-        broker_id(self.identity.node)
-    }
+/// This node, as Kafka numbers it.
+pub(super) fn kafka_node_id(state: &ShardState) -> i32 {
+    broker_id(state.identity.node)
 }
 
 /// From where a client speaks, as Kafka tells it of members of groups.

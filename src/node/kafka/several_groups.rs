@@ -16,6 +16,7 @@ use ringmain_wire::kafka::{Api, Elements, Written};
 
 use super::form::{Form, Kept};
 use super::needs::Needs;
+use super::needs::has_needed;
 use super::sight::Sight;
 use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
 use crate::host::ShardHost;
@@ -61,30 +62,28 @@ struct UnderWay {
     names_topics: bool,
 }
 
-impl ShardHost {
-    /// Asks coordinators about each of these groups.
-    pub(super) fn kafka_ask_about_groups(
-        &mut self,
-        asked: &Asked<'_>,
-        wish: Wish,
-        tells_operations: bool,
-        groups: impl Iterator<Item = String>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let groups = SeveralGroups {
-            wish,
-            from: asked.from.clone(),
-            api: asked.header.api,
-            needs: asked.needs,
-            tells_operations,
-            groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
-            asked: BTreeSet::new(),
-            under_way: VecDeque::new(),
-            told: Written::new(asked.header.api, asked.header.version),
-        };
-        let form = asked.keep(Kept::SeveralGroups(Box::new(groups)));
-        Ok(self.ask_about_groups(asked.now, asked.from, form, effects))
-    }
+/// Asks coordinators about each of these groups.
+pub(super) fn kafka_ask_about_groups(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    wish: Wish,
+    tells_operations: bool,
+    groups: impl Iterator<Item = String>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let groups = SeveralGroups {
+        wish,
+        from: asked.from.clone(),
+        api: asked.header.api,
+        needs: asked.needs,
+        tells_operations,
+        groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
+        asked: BTreeSet::new(),
+        under_way: VecDeque::new(),
+        told: Written::new(asked.header.api, asked.header.version),
+    };
+    let form = asked.keep(Kept::SeveralGroups(Box::new(groups)));
+    Ok(host.ask_about_groups(asked.now, asked.from, form, effects))
 }
 
 impl SeveralGroups {
@@ -152,7 +151,7 @@ impl Form {
     pub(crate) fn refuse_group_question(&self, host: &ShardHost, question: &Request) -> Option<GroupError> {
         let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, question.group()) else { return None };
         let SeveralGroups { from, api, needs, .. } = &**groups;
-        (!host.has_needed(*needs, from, api, Resource::group(group))).then_some(GroupError::NotPermitted)
+        (!has_needed(host, *needs, from, api, Resource::group(group))).then_some(GroupError::NotPermitted)
     }
 
     /// The next group is told of.

@@ -36,11 +36,9 @@ impl<'a> Sight<'a> {
     }
 }
 
-impl ShardHost {
-    /// What `from` sees.
-    pub(super) fn sight<'a>(&'a self, from: &'a Requester) -> Sight<'a> {
-        Sight::new(self.judge(), from)
-    }
+/// What `from` sees.
+pub(super) fn sight<'a>(host: &'a ShardHost, from: &'a Requester) -> Sight<'a> {
+    Sight::new(host.judge(), from)
 }
 
 /// What Kafka's clients know that can be done with things of a kind.

@@ -12,7 +12,9 @@ use ringmain_shard::partition::Isolation;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
+use super::brokers::led_by_other;
 use super::form::Kept;
+use super::topics::asked_topic;
 use super::topics::{NO_TOPIC, Seen, Topics};
 use super::{Asked, Closing};
 use crate::data::{OffsetWanted, Position};
@@ -81,7 +83,7 @@ impl Sought {
 
     /// Looks the next ones up, as far as that is allowed. Whether that were all.
     fn go_on(&mut self, host: &ShardHost, asked: &Asked<'_>, left: &mut Allowance) -> bool {
-        let led_by_other = host.led_by_other();
+        let led_by_other = led_by_other(&host.state);
         while left.is_left() {
             if let Some(Place { partition: index, leader_epoch, position }) = self.places.next() {
                 left.spend(PARTITION_STEPS);
@@ -104,7 +106,7 @@ impl Sought {
             } else if let Some((name, places)) = self.left.next() {
                 left.spend(TOPIC_STEPS);
                 let indexes = places.iter().map(|place| place.partition).collect();
-                let topic = host.asked_topic(asked, name, indexes);
+                let topic = asked_topic(host, asked, name, indexes);
                 if let Some(seen) = &mut self.seen {
                     seen.begin(&topic);
                 }
@@ -119,34 +121,32 @@ impl Sought {
     }
 }
 
-impl ShardHost {
-    /// Finds what `read` gives of a request, unless that is known from the turn before. The answer is made of what `keep` gives.
-    pub(super) fn seek(
-        &mut self,
-        asked: &Asked<'_>,
-        read: impl FnOnce(&Asked<'_>) -> Result<Sought, Closing>,
-        keep: fn(Topics) -> Kept,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let begun = self.seeking.0.remove(&asked.from.connection);
-        let mut sought = begun.map_or_else(|| read(asked), Ok)?;
-        // A small one does not wait.
-        let mut left =
-            if is_large(asked.body.len()) { self.turns.left() } else { Allowance::new(usize::MAX) };
-        let is_whole = sought.go_on(self, asked, &mut left);
-        if is_large(asked.body.len()) {
-            self.turns.set_left(left);
-        }
-        if !is_whole {
-            self.seeking.0.insert(asked.from.connection, sought);
-            self.turns.postpone(asked.from.connection);
-            return Ok(Flow::Wait);
-        }
-        let Sought { topics, wanted, .. } = sought;
-        let wanted = topics.accepted(wanted.into_iter());
-        let form = asked.keep(keep(topics));
-        Ok(self.list_offsets(asked.from, form, wanted, effects))
+/// Finds what `read` gives of a request, unless that is known from the turn before. The answer is made of what `keep` gives.
+pub(super) fn seek(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    read: impl FnOnce(&Asked<'_>) -> Result<Sought, Closing>,
+    keep: fn(Topics) -> Kept,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let begun = host.kafka_work.seeking.0.remove(&asked.from.connection);
+    let mut sought = begun.map_or_else(|| read(asked), Ok)?;
+    // A small one does not wait.
+    let mut left =
+        if is_large(asked.body.len()) { host.clients.turns.left() } else { Allowance::new(usize::MAX) };
+    let is_whole = sought.go_on(host, asked, &mut left);
+    if is_large(asked.body.len()) {
+        host.clients.turns.set_left(left);
     }
+    if !is_whole {
+        host.kafka_work.seeking.0.insert(asked.from.connection, sought);
+        host.clients.turns.postpone(asked.from.connection);
+        return Ok(Flow::Wait);
+    }
+    let Sought { topics, wanted, .. } = sought;
+    let wanted = topics.accepted(wanted.into_iter());
+    let form = asked.keep(keep(topics));
+    Ok(host.list_offsets(asked.from, form, wanted, effects))
 }
 
 #[cfg(test)]

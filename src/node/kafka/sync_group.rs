@@ -7,34 +7,33 @@ use ringmain_wire::kafka::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::form::Kept;
 use super::groups::code_of;
+use super::groups::kafka_ask_group;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-impl ShardHost {
-    pub(super) fn kafka_sync_group(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: SyncGroupRequest<'_> = asked.decode()?;
-        let assignments = request.assignments.iter();
-        let sync = SyncGroup {
-            from: Caller {
-                group: request.group_id.to_owned(),
-                member: request.member_id.to_owned(),
-                instance: request.group_instance_id.map(str::to_owned),
-                generation: request.generation_id,
-            },
-            protocol_type: request.protocol_type.map(str::to_owned),
-            protocol: request.protocol_name.map(str::to_owned),
-            assignments: assignments
-                .map(|given| (given.member_id.to_owned(), Bytes::copy_from_slice(given.assignment)))
-                .collect(),
-        };
-        self.kafka_ask_group(asked, Kept::Member, Request::Sync(sync), effects)
-    }
+pub(super) fn kafka_sync_group(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: SyncGroupRequest<'_> = asked.decode()?;
+    let assignments = request.assignments.iter();
+    let sync = SyncGroup {
+        from: Caller {
+            group: request.group_id.to_owned(),
+            member: request.member_id.to_owned(),
+            instance: request.group_instance_id.map(str::to_owned),
+            generation: request.generation_id,
+        },
+        protocol_type: request.protocol_type.map(str::to_owned),
+        protocol: request.protocol_name.map(str::to_owned),
+        assignments: assignments
+            .map(|given| (given.member_id.to_owned(), Bytes::copy_from_slice(given.assignment)))
+            .collect(),
+    };
+    kafka_ask_group(host, asked, Kept::Member, Request::Sync(sync), effects)
 }
 
 pub(super) fn response<'a>(synced: Result<&'a Synced, &'a GroupError>) -> SyncGroupResponse<'a> {

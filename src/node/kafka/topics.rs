@@ -9,6 +9,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use super::Asked;
 use super::brokers::Broker;
 use super::nearest::Server;
+use super::needs::is_topic_permitted;
 use crate::host::ShardHost;
 
 /// Kafka's id of no topic. None here has it, so what is asked of it is refused where topics are looked up.
@@ -230,30 +231,27 @@ impl Seen {
     }
 }
 
-impl ShardHost {
-    /// A topic as a request names it.
-    pub(super) fn asked_topic(
-        &self,
-        asked: &Asked<'_>,
-        name: impl Into<String>,
-        partitions: Vec<i32>,
-    ) -> Topic {
-        let name = name.into();
-        let is_denied = !self.is_topic_permitted(asked, &name);
-        let topic = if is_denied { None } else { self.catalog.by_name(&name) };
-        Topic {
-            id: topic.map_or(NO_TOPIC, |topic| topic.id),
-            name,
-            is_unknown_id: false,
-            is_denied,
-            partitions,
-        }
-    }
+/// A topic as a request names it.
+pub(super) fn asked_topic(
+    host: &ShardHost,
+    asked: &Asked<'_>,
+    name: impl Into<String>,
+    partitions: Vec<i32>,
+) -> Topic {
+    let name = name.into();
+    let is_denied = !is_topic_permitted(host, asked, &name);
+    let topic = if is_denied { None } else { host.state.catalog.by_name(&name) };
+    Topic { id: topic.map_or(NO_TOPIC, |topic| topic.id), name, is_unknown_id: false, is_denied, partitions }
+}
 
-    /// The same in versions that name topics by id.
-    pub(super) fn asked_topic_id(&self, asked: &Asked<'_>, id: TopicId, partitions: Vec<i32>) -> Topic {
-        let topic = self.catalog.by_id(id);
-        let is_denied = topic.is_some_and(|topic| !self.is_topic_permitted(asked, &topic.name));
-        Topic { name: String::new(), id, is_unknown_id: topic.is_none(), is_denied, partitions }
-    }
+/// The same in versions that name topics by id.
+pub(super) fn asked_topic_id(
+    host: &ShardHost,
+    asked: &Asked<'_>,
+    id: TopicId,
+    partitions: Vec<i32>,
+) -> Topic {
+    let topic = host.state.catalog.by_id(id);
+    let is_denied = topic.is_some_and(|topic| !is_topic_permitted(host, asked, &topic.name));
+    Topic { name: String::new(), id, is_unknown_id: topic.is_none(), is_denied, partitions }
 }

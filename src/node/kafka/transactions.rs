@@ -24,29 +24,27 @@ pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
     Incarnation { producer: ProducerId(producer), epoch: ProducerEpoch(epoch) }
 }
 
-impl ShardHost {
-    /// Whether a client may produce under a transactional id.
-    pub(super) fn may_transact(&self, asked: &Asked<'_>, id: &str) -> bool {
-        self.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
-    }
+/// Whether a client may produce under a transactional id.
+pub(super) fn may_transact(host: &ShardHost, asked: &Asked<'_>, id: &str) -> bool {
+    host.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
+}
 
-    /// A client that has heard of the newer protocol elsewhere speaks it everywhere, also in versions that mean the older one. So a
-    /// connection ends that was told only those, and its client asks for the versions again.
-    pub(super) fn check_versions(&self, asked: &Asked<'_>) -> Result<(), Closing> {
-        let is_outdated =
-            self.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
-        if is_outdated && self.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
-    }
+/// A client that has heard of the newer protocol elsewhere speaks it everywhere, also in versions that mean the older one. So a
+/// connection ends that was told only those, and its client asks for the versions again.
+pub(super) fn check_versions(host: &ShardHost, asked: &Asked<'_>) -> Result<(), Closing> {
+    let is_outdated =
+        host.clients.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
+    if is_outdated && host.state.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
+}
 
-    /// Asks a coordinator; the client is answered when that has answered.
-    pub(super) fn kafka_ask_transaction(
-        &mut self,
-        asked: &Asked<'_>,
-        kept: Kept,
-        question: Addressed,
-    ) -> Flow {
-        self.ask_transactions(asked.from, asked.keep(kept), vec![question], None)
-    }
+/// Asks a coordinator; the client is answered when that has answered.
+pub(super) fn kafka_ask_transaction(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    kept: Kept,
+    question: Addressed,
+) -> Flow {
+    host.ask_transactions(asked.from, asked.keep(kept), vec![question], None)
 }
 
 /// The code that makes a client do what an answer calls for.

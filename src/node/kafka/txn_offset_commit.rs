@@ -12,8 +12,13 @@ use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionAnswer as Answer;
 
 use super::form::Kept;
+use super::groups::refuse_group;
 use super::groups::{Named, Results};
+use super::needs::is_topic_permitted;
+use super::respond;
 use super::topics::DENIED;
+use super::transactions::check_versions;
+use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, code_of, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -26,60 +31,51 @@ const VERSION_OF_ABORTING: i16 = 4;
 /// and from this one on the request makes its group belong to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 5;
 
-impl ShardHost {
-    pub(super) fn kafka_txn_offset_commit(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: TxnOffsetCommitRequest<'_> = asked.decode()?;
-        self.check_versions(asked)?;
-        let denied = if self.may_transact(asked, request.transactional_id) {
-            self.refuse_group(asked, request.group_id).map(|_| KafkaError::GroupAuthorizationFailed)
-        } else {
-            Some(ID_DENIED)
-        };
-        let (mut named, mut offsets) = (Named::default(), Vec::new());
-        for topic in &request.topics {
-            let refused = denied.or_else(|| (!self.is_topic_permitted(asked, topic.name)).then_some(DENIED));
-            named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
-            offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
-                topic: topic.name.to_owned(),
-                partition: PartitionIndex(part.partition_index.cast_unsigned()),
-                offset: Offset(part.committed_offset),
-                leader_epoch: LeaderEpoch(part.committed_leader_epoch),
-                metadata: part.committed_metadata.unwrap_or_default().to_owned(),
-            }));
-        }
-        if offsets.is_empty() {
-            return Ok(self.respond(asked, &named.committed_in_transaction(&Ok(Vec::new()))));
-        }
-        let from = Caller {
-            group: request.group_id.to_owned(),
-            member: request.member_id.to_owned(),
-            instance: request.group_instance_id.map(str::to_owned),
-            generation: request.generation_id,
-        };
-        let holder = incarnation(request.producer_id, request.producer_epoch);
-        let only_checks = asked.header.version < VERSION_OF_ENROLLING;
-        let question = self.address_group(
-            Reach::Cluster,
-            (request.transactional_id, holder),
-            request.group_id,
-            only_checks,
-        );
-        let then = OffsetsToCommit {
-            holder,
-            commit: CommitOffsets { from, retention: None, offsets },
-            original: None,
-        };
-        Ok(self.ask_transactions(
-            asked.from,
-            asked.keep(Kept::TxnOffsetCommit(named)),
-            vec![question],
-            Some(then),
-        ))
+pub(super) fn kafka_txn_offset_commit(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: TxnOffsetCommitRequest<'_> = asked.decode()?;
+    check_versions(host, asked)?;
+    let denied = if may_transact(host, asked, request.transactional_id) {
+        refuse_group(host, asked, request.group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+    } else {
+        Some(ID_DENIED)
+    };
+    let (mut named, mut offsets) = (Named::default(), Vec::new());
+    for topic in &request.topics {
+        let refused = denied.or_else(|| (!is_topic_permitted(host, asked, topic.name)).then_some(DENIED));
+        named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
+        offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
+            topic: topic.name.to_owned(),
+            partition: PartitionIndex(part.partition_index.cast_unsigned()),
+            offset: Offset(part.committed_offset),
+            leader_epoch: LeaderEpoch(part.committed_leader_epoch),
+            metadata: part.committed_metadata.unwrap_or_default().to_owned(),
+        }));
     }
+    if offsets.is_empty() {
+        return Ok(respond(&mut host.clients, asked, &named.committed_in_transaction(&Ok(Vec::new()))));
+    }
+    let from = Caller {
+        group: request.group_id.to_owned(),
+        member: request.member_id.to_owned(),
+        instance: request.group_instance_id.map(str::to_owned),
+        generation: request.generation_id,
+    };
+    let holder = incarnation(request.producer_id, request.producer_epoch);
+    let only_checks = asked.header.version < VERSION_OF_ENROLLING;
+    let question =
+        host.address_group(Reach::Cluster, (request.transactional_id, holder), request.group_id, only_checks);
+    let then =
+        OffsetsToCommit { holder, commit: CommitOffsets { from, retention: None, offsets }, original: None };
+    Ok(host.ask_transactions(
+        asked.from,
+        asked.keep(Kept::TxnOffsetCommit(named)),
+        vec![question],
+        Some(then),
+    ))
 }
 
 impl Named {

@@ -21,6 +21,7 @@ use ringmain_wire::kafka::describe_user_scram_credentials::{
 
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
+use super::respond;
 use super::topics::duplicates;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -42,89 +43,87 @@ pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Cl
     let names: BTreeSet<&str> = names.collect();
     let refused = |name: &str| (name.to_owned(), Some(Refused::denied(Kind::Cluster)));
     let refused = Changing(names.into_iter().map(refused).collect());
-    Ok(host.respond(asked, &refused.response(Vec::new())))
+    Ok(respond(&mut host.clients, asked, &refused.response(Vec::new())))
 }
 
-impl ShardHost {
-    pub(super) fn kafka_describe_users(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: DescribeUserScramCredentialsRequest<'_> = asked.decode()?;
-        let users = self.catalog.users();
-        let names: Vec<&str> = request.users.iter().flatten().map(|user| user.name).collect();
-        let results = if names.is_empty() {
-            users
-                .iter()
-                .filter(|(_, user)| !user.logins.is_empty())
-                .map(|(name, user)| described(name, user))
-                .collect()
-        } else {
-            let twice = duplicates(names.iter().copied());
-            let mut names = names;
-            names.sort_unstable();
-            names.dedup();
-            let described_or_not = |name: &&str| {
-                let (error_code, problem) = if twice.contains(name) {
-                    let problem =
-                        "Cannot describe SCRAM credentials for the same user twice in a single request";
-                    (KafkaError::DuplicateResource, problem)
-                } else if let Some(user) = users.get(name).filter(|user| !user.logins.is_empty()) {
-                    return described(name, user);
-                } else {
-                    (
-                        KafkaError::ResourceNotFound,
-                        "Attempt to describe a user credential that does not exist",
-                    )
-                };
-                DescribeUserScramCredentialsResult {
-                    user: Cow::Owned((*name).to_owned()),
-                    error_code,
-                    error_message: Some(format!("{problem}: {name}").into()),
-                    ..Default::default()
-                }
+pub(super) fn kafka_describe_users(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeUserScramCredentialsRequest<'_> = asked.decode()?;
+    let users = host.state.catalog.users();
+    let names: Vec<&str> = request.users.iter().flatten().map(|user| user.name).collect();
+    let results = if names.is_empty() {
+        users
+            .iter()
+            .filter(|(_, user)| !user.logins.is_empty())
+            .map(|(name, user)| described(name, user))
+            .collect()
+    } else {
+        let twice = duplicates(names.iter().copied());
+        let mut names = names;
+        names.sort_unstable();
+        names.dedup();
+        let described_or_not = |name: &&str| {
+            let (error_code, problem) = if twice.contains(name) {
+                let problem = "Cannot describe SCRAM credentials for the same user twice in a single request";
+                (KafkaError::DuplicateResource, problem)
+            } else if let Some(user) = users.get(name).filter(|user| !user.logins.is_empty()) {
+                return described(name, user);
+            } else {
+                (KafkaError::ResourceNotFound, "Attempt to describe a user credential that does not exist")
             };
-            names.iter().map(described_or_not).collect()
+            DescribeUserScramCredentialsResult {
+                user: Cow::Owned((*name).to_owned()),
+                error_code,
+                error_message: Some(format!("{problem}: {name}").into()),
+                ..Default::default()
+            }
         };
-        Ok(self.respond(asked, &DescribeUserScramCredentialsResponse { results, ..Default::default() }))
-    }
+        names.iter().map(described_or_not).collect()
+    };
+    Ok(respond(
+        &mut host.clients,
+        asked,
+        &DescribeUserScramCredentialsResponse { results, ..Default::default() },
+    ))
+}
 
-    pub(super) fn kafka_alter_users(
-        &mut self,
-        asked: &Asked<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
-        let deletions = request.deletions.iter().map(|deletion| {
-            let change = mechanism(deletion.name, deletion.mechanism).map(|mechanism| (mechanism, None));
-            (deletion.name, change)
-        });
-        let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name, kept(upsertion)));
-        let mut wanted: BTreeMap<&str, Result<Vec<LoginChange>, Refused>> = BTreeMap::new();
-        for (name, change) in deletions.chain(upsertions) {
-            let changes = wanted.entry(name).or_insert_with(|| Ok(Vec::new()));
-            let so_far = core::mem::replace(changes, Ok(Vec::new()));
-            *changes = so_far.and_then(|so_far| with(so_far, change?));
-        }
-        let mut commands = std::collections::VecDeque::new();
-        let mut changing = Vec::new();
-        for (name, changes) in wanted {
-            let refused = match changes {
-                Ok(logins) => {
-                    let name = name.to_owned();
-                    let chance = self.login_desk.logins.nonces.draw().into_bytes();
-                    let alter = AlterUser { name, must_exist: true, logins, chance, ..AlterUser::default() };
-                    commands.push_back(Command::AlterUser(alter));
-                    None
-                }
-                Err(refused) => Some(refused),
-            };
-            changing.push((name.to_owned(), refused));
-        }
-        let form = asked.keep(Kept::AlterUsers(Changing(changing)));
-        Ok(self.ask_controller(asked.from, form, commands, effects))
+pub(super) fn kafka_alter_users(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
+    let deletions = request.deletions.iter().map(|deletion| {
+        let change = mechanism(deletion.name, deletion.mechanism).map(|mechanism| (mechanism, None));
+        (deletion.name, change)
+    });
+    let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name, kept(upsertion)));
+    let mut wanted: BTreeMap<&str, Result<Vec<LoginChange>, Refused>> = BTreeMap::new();
+    for (name, change) in deletions.chain(upsertions) {
+        let changes = wanted.entry(name).or_insert_with(|| Ok(Vec::new()));
+        let so_far = core::mem::replace(changes, Ok(Vec::new()));
+        *changes = so_far.and_then(|so_far| with(so_far, change?));
     }
+    let mut commands = std::collections::VecDeque::new();
+    let mut changing = Vec::new();
+    for (name, changes) in wanted {
+        let refused = match changes {
+            Ok(logins) => {
+                let name = name.to_owned();
+                let chance = host.access.login_desk.logins.nonces.draw().into_bytes();
+                let alter = AlterUser { name, must_exist: true, logins, chance, ..AlterUser::default() };
+                commands.push_back(Command::AlterUser(alter));
+                None
+            }
+            Err(refused) => Some(refused),
+        };
+        changing.push((name.to_owned(), refused));
+    }
+    let form = asked.keep(Kept::AlterUsers(Changing(changing)));
+    Ok(host.ask_controller(asked.from, form, commands, effects))
 }
 
 impl Changing {

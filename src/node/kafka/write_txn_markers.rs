@@ -13,6 +13,7 @@ use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionAnswer as Answer;
 
 use super::form::Kept;
+use super::needs::is_permitted;
 use super::topics::{NO_TOPIC, PartRefused, Topic, Topics};
 use super::transactions::code_of;
 use super::{Asked, Closing};
@@ -24,46 +25,44 @@ use crate::transactions::Errand;
 /// The partitions of each marker, with its producer.
 pub(super) type Markers = Vec<(i64, Topics)>;
 
-impl ShardHost {
-    pub(super) fn kafka_write_txn_markers(
-        &mut self,
-        asked: &Asked<'_>,
-        _effects: &mut Effects<Mail>,
-    ) -> Result<Flow, Closing> {
-        let request: WriteTxnMarkersRequest<'_> = asked.decode()?;
-        let is_permitted = self.judge().allows(asked.from, Operation::ClusterAction, Resource::CLUSTER)
-            || self.is_permitted(asked, Resource::CLUSTER);
-        let (mut markers, mut questions) = (Markers::new(), Vec::new());
-        for wanted in request.markers {
-            let marker = Marker {
-                producer: ProducerId(wanted.producer_id),
-                epoch: ProducerEpoch(wanted.producer_epoch),
-                commits: wanted.transaction_result,
-                coordinator_epoch: LeaderEpoch(wanted.coordinator_epoch),
-                decided_at: None,
-                first: None,
-            };
-            let mut topics = Topics::new(wanted.topics.into_iter().map(|topic| Topic {
-                id: self.catalog.by_name(topic.name).map_or(NO_TOPIC, |known| known.id),
-                ..Topic::unknown(topic.name, topic.partition_indexes)
-            }));
-            let all: Vec<_> = topics
-                .iter()
-                .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
-                .collect();
-            for (place, partition) in all.into_iter().enumerate() {
-                if !is_permitted {
-                    topics.refuse(place, KafkaError::ClusterAuthorizationFailed);
-                } else if self.catalog.topic_of(partition).is_none() {
-                    topics.refuse(place, KafkaError::UnknownTopicOrPartition);
-                } else {
-                    questions.push(Ok(Errand::mark(partition, marker)));
-                }
+pub(super) fn kafka_write_txn_markers(
+    host: &mut ShardHost,
+    asked: &Asked<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: WriteTxnMarkersRequest<'_> = asked.decode()?;
+    let is_permitted = host.judge().allows(asked.from, Operation::ClusterAction, Resource::CLUSTER)
+        || is_permitted(host, asked, Resource::CLUSTER);
+    let (mut markers, mut questions) = (Markers::new(), Vec::new());
+    for wanted in request.markers {
+        let marker = Marker {
+            producer: ProducerId(wanted.producer_id),
+            epoch: ProducerEpoch(wanted.producer_epoch),
+            commits: wanted.transaction_result,
+            coordinator_epoch: LeaderEpoch(wanted.coordinator_epoch),
+            decided_at: None,
+            first: None,
+        };
+        let mut topics = Topics::new(wanted.topics.into_iter().map(|topic| Topic {
+            id: host.state.catalog.by_name(topic.name).map_or(NO_TOPIC, |known| known.id),
+            ..Topic::unknown(topic.name, topic.partition_indexes)
+        }));
+        let all: Vec<_> = topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
+            .collect();
+        for (place, partition) in all.into_iter().enumerate() {
+            if !is_permitted {
+                topics.refuse(place, KafkaError::ClusterAuthorizationFailed);
+            } else if host.state.catalog.topic_of(partition).is_none() {
+                topics.refuse(place, KafkaError::UnknownTopicOrPartition);
+            } else {
+                questions.push(Ok(Errand::mark(partition, marker)));
             }
-            markers.push((wanted.producer_id, topics));
         }
-        Ok(self.ask_transactions(asked.from, asked.keep(Kept::Markers(markers)), questions, None))
+        markers.push((wanted.producer_id, topics));
     }
+    Ok(host.ask_transactions(asked.from, asked.keep(Kept::Markers(markers)), questions, None))
 }
 
 pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxnMarkersResponse<'a> {

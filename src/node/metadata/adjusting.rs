@@ -11,6 +11,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId, TopicId};
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
 /// What it costs to adjust one.
@@ -79,33 +80,35 @@ impl ShardHost {
     pub(super) fn adjust_partitions(&mut self, change: &Change, created: &[PartitionId]) {
         match change {
             Change::AlterTopic { id, .. } => {
-                let partitions = self.catalog.by_id(*id).map_or(0, |topic| topic.partitions);
-                self.adjusting.push(*id, 0..partitions, false);
+                let partitions = self.state.catalog.by_id(*id).map_or(0, |topic| topic.partitions);
+                self.metadata_work.adjusting.push(*id, 0..partitions, false);
             }
-            Change::DeleteTopic { id } => self.adjusting.left.retain(|part| part.topic != *id),
+            Change::DeleteTopic { id } => self.metadata_work.adjusting.left.retain(|part| part.topic != *id),
             _ => {}
         }
         if let [first, .., last] | [first @ last] = created {
-            self.adjusting.push(first.topic, first.index.get()..last.index.get() + 1, true);
+            self.metadata_work.adjusting.push(first.topic, first.index.get()..last.index.get() + 1, true);
         }
-        let mut left = self.turns.left();
+        let mut left = self.clients.turns.left();
         self.go_on_adjusting(&mut left);
-        self.turns.set_left(left);
+        self.clients.turns.set_left(left);
     }
 
     /// Goes on with those that are left.
     pub(crate) fn poll_adjusting(&mut self, effects: &mut Effects<Mail>) {
-        self.go_on_adjusting(&mut Allowance::new(self.turns.steps()));
-        if self.adjusting.left.is_empty() && core::mem::take(&mut self.adjusting.is_awaited) {
+        self.go_on_adjusting(&mut Allowance::new(self.clients.turns.steps()));
+        if self.metadata_work.adjusting.left.is_empty()
+            && core::mem::take(&mut self.metadata_work.adjusting.is_awaited)
+        {
             self.tell_applied(effects);
         }
     }
 
     /// Tells the controller that this shard has made the change in hand; it has not before all partitions are adjusted.
     pub(super) fn tell_applied(&mut self, effects: &mut Effects<Mail>) {
-        if !self.adjusting.left.is_empty() {
-            self.adjusting.is_awaited = true;
-        } else if self.identity.shard == ShardId(0) {
+        if !self.metadata_work.adjusting.left.is_empty() {
+            self.metadata_work.adjusting.is_awaited = true;
+        } else if self.state.identity.shard == ShardId(0) {
             self.handle_applied(effects);
         } else {
             effects.push(Effect::Mail { to: ShardId(0), mail: Mail::Applied });
@@ -114,11 +117,11 @@ impl ShardHost {
 
     /// Somebody asks for these partitions of this shard: those that are new do not wait for their turn.
     pub(crate) fn adjust_first(&mut self, asked: impl IntoIterator<Item = PartitionId>) {
-        if self.adjusting.left.is_empty() {
+        if self.metadata_work.adjusting.left.is_empty() {
             return;
         }
         for id in asked {
-            if self.adjusting.take(id) {
+            if self.metadata_work.adjusting.take(id) {
                 let index = id.index.get();
                 self.adjust(&Part { topic: id.topic, partitions: index..index + 1, are_new: true });
             }
@@ -127,7 +130,7 @@ impl ShardHost {
 
     fn go_on_adjusting(&mut self, left: &mut Allowance) {
         while left.is_left()
-            && let Some(part) = self.adjusting.take_next()
+            && let Some(part) = self.metadata_work.adjusting.take_next()
         {
             left.spend(1 + PARTITION_STEPS * self.adjust(&part));
         }
@@ -136,18 +139,21 @@ impl ShardHost {
     /// Gives how many of them are this shard's.
     fn adjust(&mut self, part: &Part) -> usize {
         // This node may have given up all topics since.
-        if self.catalog.by_id(part.topic).is_none() {
+        if self.state.catalog.by_id(part.topic).is_none() {
             return 0;
         }
         let ids = part.partitions.clone().map(|index| PartitionId::new(part.topic, PartitionIndex(index)));
-        let here: Vec<PartitionId> = ids.filter(|&id| self.owner(id) == self.identity.shard).collect();
+        let here: Vec<PartitionId> =
+            ids.filter(|&id| self.state.owner(id) == self.state.identity.shard).collect();
         if part.are_new {
             here.iter().for_each(|&id| self.take_up(id));
         }
-        self.set_limits_of(part.topic, &here);
+        self.state.set_limits_of(part.topic, &here);
         here.len()
     }
+}
 
+impl ShardState {
     /// Keeps this shard's partitions of a topic as its settings say.
     pub(crate) fn set_limits(&mut self, topic: TopicId) {
         let partitions = self.catalog.by_id(topic).into_iter().flat_map(Topic::partition_ids);

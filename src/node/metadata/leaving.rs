@@ -28,30 +28,30 @@ impl Leaving {
 impl ShardHost {
     /// Their topic is deleted. They are given up in this turn, as far as it has time for that.
     pub(crate) fn leave_partitions(&mut self, partitions: Vec<PartitionId>, effects: &mut Effects<Mail>) {
-        self.leaving.0.extend(partitions);
-        let mut left = self.turns.left();
+        self.metadata_work.leaving.0.extend(partitions);
+        let mut left = self.clients.turns.left();
         self.give_partitions_up(&mut left, effects);
-        self.turns.set_left(left);
+        self.clients.turns.set_left(left);
     }
 
     /// Goes on with those that are left.
     pub(crate) fn poll_leaving(&mut self, effects: &mut Effects<Mail>) {
         // Who stops does not leave that to the next start.
-        let steps = if self.life.is_serving() { self.turns.steps() } else { usize::MAX };
+        let steps = if self.life.is_serving() { self.clients.turns.steps() } else { usize::MAX };
         self.give_partitions_up(&mut Allowance::new(steps), effects);
     }
 
     fn give_partitions_up(&mut self, left: &mut Allowance, effects: &mut Effects<Mail>) {
         while left.is_left()
-            && let Some(id) = self.leaving.0.pop_front()
+            && let Some(id) = self.metadata_work.leaving.0.pop_front()
         {
             left.spend(PARTITION_STEPS);
-            if let Some(cluster) = &mut self.cluster {
+            if let Some(cluster) = &mut self.state.cluster {
                 cluster.leaders.forget(id);
                 cluster.replicas.remove(id);
             }
-            if self.owner(id) == self.identity.shard {
-                self.store.remove(id, effects);
+            if self.state.owner(id) == self.state.identity.shard {
+                self.state.store.remove(id, effects);
             }
         }
     }

@@ -4,9 +4,9 @@ use ringmain_metadata::level::{HELD_BACK, Level};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
-impl ShardHost {
+impl ShardState {
     /// What every member reads now, and so may be written.
     pub(crate) fn metadata_level(&self) -> Level {
         let read = self.members_read().map(|(_, level)| level).min().unwrap_or(Level::NEWEST);

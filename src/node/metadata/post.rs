@@ -65,8 +65,9 @@ pub enum MetadataPost {
 impl ShardHost {
     /// Sends what is to be said. Last in a turn, and before whatever else is sent that rests on it.
     pub(crate) fn poll_metadata_post(&mut self, effects: &mut Effects<Mail>) {
-        if self.store.poll_room_given_up() && self.life.is_serving() {
-            let others = (0..self.identity.shards).map(ShardId).filter(|&to| to != self.identity.shard);
+        if self.state.store.poll_room_given_up() && self.life.is_serving() {
+            let others =
+                (0..self.state.identity.shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
             others.for_each(|to| self.peers.metadata_post.push(to, MetadataPost::RoomGivenUp));
         }
         for (to, letter) in self.peers.metadata_post.poll_letters() {
@@ -95,15 +96,15 @@ impl ShardHost {
                     self.peers.handle_over(from, Asking::Request);
                     self.handle_decided(request, decision, effects);
                 }
-                MetadataPost::Forgo => self.forgo_lost_copies(),
+                MetadataPost::Forgo => self.state.forgo_lost_copies(),
                 MetadataPost::GiveUp => self.give_up_copies(),
                 MetadataPost::SetBack => self.refuse_older_copy(),
-                MetadataPost::Inherit => self.inherit_partitions(),
-                MetadataPost::Current => self.note_current(),
+                MetadataPost::Inherit => self.state.inherit_partitions(),
+                MetadataPost::Current => self.state.note_current(),
                 MetadataPost::Lease(status) => self.handle_lease_status(status, effects),
                 MetadataPost::Growth(line) => self.handle_growth_post(now, from, line, effects),
                 MetadataPost::Relay(line) => self.handle_relay_post(now, line),
-                MetadataPost::RoomGivenUp => self.store.note_room_given_up(now),
+                MetadataPost::RoomGivenUp => self.state.store.note_room_given_up(now),
                 MetadataPost::Leaders { changes } => self.note_leaders(&changes),
             }
         }

@@ -36,15 +36,16 @@ impl ShardHost {
         form: Form,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let needs_block = self.producer_ids.left.is_empty() && !self.producer_ids.asked;
-        let is_elsewhere = self.identity.shard != ShardId(0);
+        let needs_block =
+            self.metadata_work.producer_ids.left.is_empty() && !self.metadata_work.producer_ids.asked;
+        let is_elsewhere = self.state.identity.shard != ShardId(0);
         if needs_block && is_elsewhere && !self.peers.has_room(ShardId(0), Asking::Request) {
             self.peers.stall(ShardId(0), Asking::Request, from.connection);
             return Flow::Wait;
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
-        self.producer_ids.waiting.push_back(Reply { key, form });
+        self.metadata_work.producer_ids.waiting.push_back(Reply { key, form });
         if needs_block {
             self.ask_block(effects);
         }
@@ -54,47 +55,48 @@ impl ShardHost {
 
     /// An id that nobody else has, if one is at hand; if not, some are asked for.
     pub(crate) fn take_producer_id(&mut self, effects: &mut Effects<Mail>) -> Option<ProducerId> {
-        let id = self.producer_ids.left.next().map(ProducerId);
-        let has_room = self.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request);
-        if id.is_none() && !self.producer_ids.asked && has_room {
+        let id = self.metadata_work.producer_ids.left.next().map(ProducerId);
+        let has_room =
+            self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request);
+        if id.is_none() && !self.metadata_work.producer_ids.asked && has_room {
             self.ask_block(effects);
         }
         id
     }
 
     fn ask_block(&mut self, effects: &mut Effects<Mail>) {
-        self.producer_ids.asked = true;
+        self.metadata_work.producer_ids.asked = true;
         let number = self.requests.insert(Waiting::ProducerIds);
         self.send_command(number, Command::ProducerIds { count: BLOCK }, effects);
     }
 
     /// A block has come, or cannot be had.
     pub(crate) fn handle_producer_ids(&mut self, decision: Decision, effects: &mut Effects<Mail>) {
-        self.producer_ids.asked = false;
+        self.metadata_work.producer_ids.asked = false;
         match decision {
             Ok(Decided::ProducerIds(block)) => {
-                self.producer_ids.left = block;
+                self.metadata_work.producer_ids.left = block;
                 self.hand_out();
-                if !self.producer_ids.waiting.is_empty() {
+                if !self.metadata_work.producer_ids.waiting.is_empty() {
                     // The answer that brought this block has made room for asking again.
                     self.ask_block(effects);
                 }
             }
             Ok(other) => unreachable!("asked for producer ids, got {other:?}"),
             Err(refusal) => {
-                for reply in core::mem::take(&mut self.producer_ids.waiting) {
-                    self.answer_producer(reply, Err(&refusal));
+                for reply in core::mem::take(&mut self.metadata_work.producer_ids.waiting) {
+                    self.clients.answer_producer(reply, Err(&refusal));
                 }
             }
         }
     }
 
     fn hand_out(&mut self) {
-        while !self.producer_ids.waiting.is_empty()
-            && let Some(id) = self.producer_ids.left.next()
-            && let Some(reply) = self.producer_ids.waiting.pop_front()
+        while !self.metadata_work.producer_ids.waiting.is_empty()
+            && let Some(id) = self.metadata_work.producer_ids.left.next()
+            && let Some(reply) = self.metadata_work.producer_ids.waiting.pop_front()
         {
-            self.answer_producer(reply, Ok(ProducerId(id)));
+            self.clients.answer_producer(reply, Ok(ProducerId(id)));
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::host::mail::Mail;
 pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effects<Mail>) {
     match change {
         Change::SetUser { name, user, .. } => {
-            let Some(before) = host.catalog.users().get(name) else { return };
+            let Some(before) = host.state.catalog.users().get(name) else { return };
             let has_other_password = before.logins != user.logins;
             void_fetches(host, Some(name), effects);
             if has_other_password {
@@ -22,7 +22,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
             let only_permits = alter.remove.is_empty()
                 && alter.trial.is_none()
                 && alter.add.iter().all(|acl| acl.is_allowed);
-            if !only_permits && host.login_desk.logins.demand != Demand::Off {
+            if !only_permits && host.access.login_desk.logins.demand != Demand::Off {
                 void_fetches(host, None, effects);
             }
         }
@@ -33,7 +33,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
 /// Completes the running fetches of `user`, or of everybody, without records. Their clients fetch again, and are authorized again.
 fn void_fetches(host: &mut ShardHost, user: Option<&str>, effects: &mut Effects<Mail>) {
     let mut fetches = Vec::new();
-    for connection in host.connections.values_mut() {
+    for connection in host.clients.connections.values_mut() {
         if let Some(fetch) = connection.fetch()
             && (user.is_none() || connection.client().user.as_deref() == user)
         {

@@ -19,6 +19,7 @@ use super::revocation::revoke;
 use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
@@ -44,11 +45,6 @@ pub(crate) struct Deciding {
 }
 
 impl ShardHost {
-    /// The shard that serves a partition.
-    pub(crate) fn owner(&self, partition: PartitionId) -> ShardId {
-        placement::owner(partition, self.identity.shards)
-    }
-
     /// Asks the controller for a client of this shard. It decides on one command after the other, and on each of them.
     pub(crate) fn ask_controller(
         &mut self,
@@ -57,12 +53,12 @@ impl ShardHost {
         commands: VecDeque<Command>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let is_elsewhere = self.identity.shard != ShardId(0) && !commands.is_empty();
+        let is_elsewhere = self.state.identity.shard != ShardId(0) && !commands.is_empty();
         if is_elsewhere && !self.peers.has_room(ShardId(0), Asking::Request) {
             self.peers.stall(ShardId(0), Asking::Request, from.connection);
             return Flow::Wait;
         }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         let (from, change) = (from.clone(), PendingChange::default());
         self.go_on_deciding(Deciding { reply, from, left: commands, decided: Vec::new(), change }, effects);
@@ -75,7 +71,8 @@ impl ShardHost {
                 deciding.decided.push(Err(refusal));
                 continue;
             }
-            deciding.change = PendingChange::begin(self, &deciding.from, || command.describe(&self.catalog));
+            deciding.change =
+                PendingChange::begin(self, &deciding.from, || command.describe(&self.state.catalog));
             let number = self.requests.insert(Waiting::Decisions(deciding));
             self.send_command(number, command, effects);
             return;
@@ -93,16 +90,16 @@ impl ShardHost {
         match self.requests.remove(number) {
             Some(Waiting::Decisions(mut deciding)) => {
                 let outcome = Outcome::of(decision.as_ref().err().map(|refusal| refusal.reason));
-                self.audit.finish(core::mem::take(&mut deciding.change), outcome);
+                self.access.audit.finish(core::mem::take(&mut deciding.change), outcome);
                 deciding.decided.push(decision);
                 // The answer that brought the decision has made room for asking again.
                 self.go_on_deciding(deciding, effects);
             }
             Some(Waiting::PeerDecision { peer, request }) => {
-                self.answer_decision_of_peer(peer, request, decision);
+                self.state.answer_decision_of_peer(peer, request, decision);
             }
-            Some(Waiting::Admission(admitting)) => self.handle_admission(&admitting, decision, effects),
-            Some(Waiting::Steward) => self.handle_steward_decided(&decision),
+            Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
+            Some(Waiting::Steward) => self.state.handle_steward_decided(&decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
             Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(decision),
@@ -110,17 +107,11 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: someone asks for a decision.
-    pub(crate) fn handle_command(&mut self, origin: Origin, command: Command) {
-        let Some(command) = self.decide_elsewhere(origin, command) else { return };
-        let controller = self.controller.as_mut().expect("only shard 0 is asked to decide");
-        controller.handle_command(origin, command);
-    }
-
     /// On shard 0: nobody waits for long for a change that the disk has no room to log.
     pub(crate) fn answer_changes_without_room(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.store.is_log_held_up_for_long(now) {
-            let answers: Vec<_> = self.controller.iter_mut().flat_map(Controller::give_up_waiting).collect();
+        if self.state.store.is_log_held_up_for_long(now) {
+            let answers: Vec<_> =
+                self.state.controller.iter_mut().flat_map(Controller::give_up_waiting).collect();
             for (origin, decision) in answers {
                 self.tell_decision(origin, decision, effects);
             }
@@ -129,16 +120,17 @@ impl ShardHost {
 
     /// On shard 0: lets the controller go on. What it refuses needs no log, so one request may bring very many decisions.
     pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
-        if self.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
-            let (level, outdated) = (self.metadata_level(), self.nodes_below(Level::LAYOUT));
-            if let Some(controller) = &mut self.controller {
+        if self.state.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
+            let (level, outdated) = (self.state.metadata_level(), self.state.nodes_below(Level::LAYOUT));
+            if let Some(controller) = &mut self.state.controller {
                 controller.handle_level(level);
                 controller.handle_outdated(outdated);
             }
         }
-        let mut left = Allowance::new(self.turns.steps());
+        let mut left = Allowance::new(self.clients.turns.steps());
         while left.is_left()
-            && let Some(step) = self.controller.as_mut().and_then(|controller| controller.poll(&self.catalog))
+            && let Some(step) =
+                self.state.controller.as_mut().and_then(|controller| controller.poll(&self.state.catalog))
         {
             left.spend(DECISION_STEPS);
             match step {
@@ -157,14 +149,14 @@ impl ShardHost {
         result: Result<Appended, Reason>,
         effects: &mut Effects<Mail>,
     ) {
-        let shards = self.identity.shards;
-        let controller = self.controller.as_mut().expect("only shard 0 logs changes");
+        let shards = self.state.identity.shards;
+        let controller = self.state.controller.as_mut().expect("only shard 0 logs changes");
         match result {
             Ok(logged) => {
                 let change = controller.handle_logged(usize::from(shards));
                 // What a controller before this one has logged comes first.
                 self.apply_metadata(logged.base_offset, effects);
-                self.note_applied(&change, logged.base_offset.plus(1));
+                self.state.note_applied(&change, logged.base_offset.plus(1));
                 self.apply(&change, effects);
                 for shard in 1..shards {
                     let line = MetadataPost::Apply { change: change.clone() };
@@ -187,7 +179,7 @@ impl ShardHost {
 
     /// On shard 0: a shard has applied the change in hand.
     pub(crate) fn handle_applied(&mut self, effects: &mut Effects<Mail>) {
-        self.controller.as_mut().expect("only shard 0 spreads changes").handle_applied();
+        self.state.controller.as_mut().expect("only shard 0 spreads changes").handle_applied();
         self.finish_change(effects);
     }
 
@@ -204,18 +196,18 @@ impl ShardHost {
     }
 
     fn follow(&mut self, change: &Change, effects: &mut Effects<Mail>) {
-        if self.is_given_up() {
+        if self.state.is_given_up() {
             // It was on its way before that.
             return;
         }
         revoke(self, change, effects);
-        let changes = self.catalog.apply(change);
-        self.ask_for_level();
+        let changes = self.state.catalog.apply(change);
+        self.state.ask_for_level();
         self.adjust_partitions(change, &changes.created);
         self.leave_partitions(changes.removed, effects);
         if matches!(change, Change::Members { .. }) {
-            self.leave_to_founder(effects);
-            self.want_members();
+            self.state.leave_to_founder(effects);
+            self.state.want_members();
             self.groups.note_moved();
             self.transactions.note_moved();
         }
@@ -231,9 +223,9 @@ impl ShardHost {
         command: Command,
         effects: &mut Effects<Mail>,
     ) {
-        let here = self.identity.shard;
+        let here = self.state.identity.shard;
         if here == ShardId(0) {
-            self.handle_command(Origin { shard: here, request: number }, command);
+            self.state.handle_command(Origin { shard: here, request: number }, command);
         } else {
             self.peers.handle_asked(ShardId(0), Asking::Request);
             effects.push(Effect::Mail { to: ShardId(0), mail: Mail::Command { request: number, command } });
@@ -246,13 +238,14 @@ impl ShardHost {
         let batch = builder.finish().expect("a change is small");
         let header = BatchHeader::parse(&batch).expect("the builder's own output parses");
         let number = self.requests.insert(Waiting::Change);
-        match self.store.produce(PartitionId::METADATA, &header, &batch, None, Some(ticket(number, 0))) {
+        match self.state.store.produce(PartitionId::METADATA, &header, &batch, None, Some(ticket(number, 0)))
+        {
             ProduceOutcome::Waiting => {}
             ProduceOutcome::Duplicate(_) => unreachable!("changes have no producer"),
             ProduceOutcome::Refused(code) => {
                 self.requests.remove(number);
                 let failed =
-                    self.controller.as_mut().and_then(|controller| controller.handle_log_failed(code));
+                    self.state.controller.as_mut().and_then(|controller| controller.handle_log_failed(code));
                 if let Some((origin, decision)) = failed {
                     self.tell_decision(origin, decision, effects);
                 }
@@ -262,10 +255,10 @@ impl ShardHost {
 
     /// On shard 0: responds to the change in hand, once every shard has applied it and no node can serve from before it.
     pub(crate) fn finish_change(&mut self, effects: &mut Effects<Mail>) {
-        if self.awaits_leases() {
+        if self.state.awaits_leases() {
             return;
         }
-        let finished = self.controller.as_mut().and_then(Controller::finish_change);
+        let finished = self.state.controller.as_mut().and_then(Controller::finish_change);
         if let Some((origin, decision)) = finished {
             self.tell_decision(origin, decision, effects);
         }
@@ -273,11 +266,25 @@ impl ShardHost {
 
     pub(crate) fn tell_decision(&mut self, origin: Origin, decision: Decision, effects: &mut Effects<Mail>) {
         let Origin { shard, request } = origin;
-        if shard == self.identity.shard {
+        if shard == self.state.identity.shard {
             self.handle_decided(request, decision, effects);
         } else {
             self.peers.metadata_post.push(shard, MetadataPost::Decided { request, decision });
         }
+    }
+}
+
+impl ShardState {
+    /// The shard that serves a partition.
+    pub(crate) fn owner(&self, partition: PartitionId) -> ShardId {
+        placement::owner(partition, self.identity.shards)
+    }
+
+    /// On shard 0: someone asks for a decision.
+    pub(crate) fn handle_command(&mut self, origin: Origin, command: Command) {
+        let Some(command) = self.decide_elsewhere(origin, command) else { return };
+        let controller = self.controller.as_mut().expect("only shard 0 is asked to decide");
+        controller.handle_command(origin, command);
     }
 }
 

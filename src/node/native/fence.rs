@@ -9,43 +9,47 @@ use super::Form;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    /// Responds to a request that this node must not carry out now, and says whether it did. An API that is not listed here is refused.
-    pub(super) fn fence_native(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
-        self.note_request_time(now);
-        let Some(refusal) = self.refuse_while_fenced(from) else { return false };
-        // A node without any metadata knows no permissions, and would permit everything.
-        let may_diagnose =
-            self.catalog.cluster().is_some() || self.judge().is_without_logins() || from.is_of_this_host();
-        match api {
-            // A cluster without a majority has to be diagnosed and recovered. The last known users and permissions decide who may.
-            Api::Hello | Api::Vouch | Api::CheckPassword => return false,
-            Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout if may_diagnose => {
-                return false;
-            }
-            // A node without logins may be about to learn that its cluster has them, and clients do not retry "no logins here".
-            Api::Login if !self.judge().is_without_logins() => return false,
-            // Where there is a controller, the current permissions decide who may accept a loss.
-            Api::Recover if may_diagnose && (!accepts_loss(frame) || !self.follows_controller()) => {
-                return false;
-            }
-            // Refused for each topic or partition: that makes clients turn to another node, and keeps a producer's batches in order.
-            Api::Metadata
-            | Api::Leaders
-            | Api::Produce
-            | Api::ProduceToLeader
-            | Api::Fetch
-            | Api::ListOffsets => {
-                return false;
-            }
-            // `cluster health` fails if this is refused. The response would name topics and keys.
-            Api::HotPartitions => {
-                self.answer_at_once(from.connection, Form::of(frame).encode(&HotResponse::default()));
-            }
-            _ => self.answer_at_once(from.connection, Form::of(frame).refuse(&refusal)),
+/// Responds to a request that this node must not carry out now, and says whether it did. An API that is not listed here is refused.
+pub(super) fn fence_native(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    api: Api,
+) -> bool {
+    host.state.note_request_time(now);
+    let Some(refusal) = host.refuse_while_fenced(from) else { return false };
+    // A node without any metadata knows no permissions, and would permit everything.
+    let may_diagnose =
+        host.state.catalog.cluster().is_some() || host.judge().is_without_logins() || from.is_of_this_host();
+    match api {
+        // A cluster without a majority has to be diagnosed and recovered. The last known users and permissions decide who may.
+        Api::Hello | Api::Vouch | Api::CheckPassword => return false,
+        Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout if may_diagnose => {
+            return false;
         }
-        true
+        // A node without logins may be about to learn that its cluster has them, and clients do not retry "no logins here".
+        Api::Login if !host.judge().is_without_logins() => return false,
+        // Where there is a controller, the current permissions decide who may accept a loss.
+        Api::Recover if may_diagnose && (!accepts_loss(frame) || !host.state.follows_controller()) => {
+            return false;
+        }
+        // Refused for each topic or partition: that makes clients turn to another node, and keeps a producer's batches in order.
+        Api::Metadata
+        | Api::Leaders
+        | Api::Produce
+        | Api::ProduceToLeader
+        | Api::Fetch
+        | Api::ListOffsets => {
+            return false;
+        }
+        // `cluster health` fails if this is refused. The response would name topics and keys.
+        Api::HotPartitions => {
+            host.clients.answer_at_once(from.connection, Form::of(frame).encode(&HotResponse::default()));
+        }
+        _ => host.clients.answer_at_once(from.connection, Form::of(frame).refuse(&refusal)),
     }
+    true
 }
 
 /// Whether a request to recover changes something, or only asks what would be lost.
@@ -95,7 +99,7 @@ mod tests {
                 epoch: LeaderEpoch(40),
                 leader,
             }]);
-            leader.into_iter().for_each(|_| host.note_current());
+            leader.into_iter().for_each(|_| host.state.note_current());
         }
         node.pass(Duration::from_millis(200));
     }
@@ -153,7 +157,7 @@ mod tests {
     #[test]
     fn a_node_with_logins_and_no_metadata_is_diagnosed_only_from_its_own_host() {
         let mut node = started(|| Logins::new(Demand::Optional, &[7; 32]));
-        node.shard_mut(1).catalog = Catalog::default();
+        node.shard_mut(1).state.catalog = Catalog::default();
         let ends =
             Ends { local: "10.0.0.1:7092".parse().unwrap(), remote: "10.0.0.2:40000".parse().unwrap() };
         let remote = node.accept_at(1, Listener::Native, ends, None);

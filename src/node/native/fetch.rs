@@ -12,6 +12,8 @@ use ringmain_wire::native::messages::{
     FetchRequest as NativeRequest, FetchResponse, FetchedPart as NativePart,
 };
 
+use super::decode;
+use super::refuse;
 use super::{Form, code_of};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
@@ -21,41 +23,39 @@ use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 use crate::host::requests::PARTS_MAX;
 
-impl ShardHost {
-    pub(super) fn native_fetch(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        if !self.may_fetch(from.connection) {
-            return Flow::Wait;
-        }
-        let Some(request) = self.decode::<NativeRequest>(from, frame) else { return Flow::Next };
-        if request.parts.is_empty() || request.parts.len() >= PARTS_MAX {
-            let problem = "a fetch has 1 to 131,071 parts";
-            let header = frame.header;
-            self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
-            return Flow::Next;
-        }
-        let Some(quota_bytes) = self.admit_fetch(now, from.connection) else { return Flow::Wait };
-        let parts = request.parts.into_iter().map(|part| FetchPart {
-            partition: PartitionId::new(part.topic, part.partition),
-            offset: part.offset,
-            bytes_max: part.bytes_max,
-            leader_epoch: part.leader_epoch,
-            from_leader: false,
-            isolation: Isolation::Committed,
-        });
-        let request = FetchRequest {
-            wait_max: Duration::from_millis(u64::from(request.wait_ms_max)),
-            bytes_min: request.bytes_min as usize,
-            bytes_max: quota_bytes.min(request.bytes_max as usize),
-            parts: parts.collect(),
-        };
-        self.fetch(now, from, Form::of(frame).into(), request, effects)
+pub(super) fn native_fetch(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    if !host.may_fetch(from.connection) {
+        return Flow::Wait;
     }
+    let Some(request) = decode::<NativeRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    if request.parts.is_empty() || request.parts.len() >= PARTS_MAX {
+        let problem = "a fetch has 1 to 131,071 parts";
+        let header = frame.header;
+        refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
+        return Flow::Next;
+    }
+    let Some(quota_bytes) = host.admit_fetch(now, from.connection) else { return Flow::Wait };
+    let parts = request.parts.into_iter().map(|part| FetchPart {
+        partition: PartitionId::new(part.topic, part.partition),
+        offset: part.offset,
+        bytes_max: part.bytes_max,
+        leader_epoch: part.leader_epoch,
+        from_leader: false,
+        isolation: Isolation::Committed,
+    });
+    let request = FetchRequest {
+        wait_max: Duration::from_millis(u64::from(request.wait_ms_max)),
+        bytes_min: request.bytes_min as usize,
+        bytes_max: quota_bytes.min(request.bytes_max as usize),
+        parts: parts.collect(),
+    };
+    host.fetch(now, from, Form::of(frame).into(), request, effects)
 }
 
 impl Form {

@@ -23,38 +23,38 @@ use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::EnrolledCommit;
 
 use super::Form;
+use super::permissions::may_ask_group;
+use super::refuse_body;
 use crate::groups::Original;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    /// Any request about groups.
-    pub(super) fn native_groups(
-        &mut self,
-        now: Now,
-        from: &Requester,
-        frame: &Frame<'_>,
-        api: Api,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let ask = match question(api, frame.body) {
-            Ok(ask) => ask.expect("only what is about groups comes here"),
-            Err(error) => {
-                self.refuse_body(from, frame, error);
-                return Flow::Next;
-            }
-        };
-        if !self.may_ask_group(from, frame, &ask) {
+/// Any request about groups.
+pub(super) fn native_groups(
+    host: &mut ShardHost,
+    now: Now,
+    from: &Requester,
+    frame: &Frame<'_>,
+    api: Api,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let ask = match question(api, frame.body) {
+        Ok(ask) => ask.expect("only what is about groups comes here"),
+        Err(error) => {
+            refuse_body(&mut host.clients, from, frame, error);
             return Flow::Next;
         }
-        let form = Form::of(frame);
-        // Where the group may be another node's, that one is asked in the client's words.
-        let original =
-            self.cluster.is_some().then(|| Original { form, body: Bytes::copy_from_slice(frame.body) });
-        self.ask_group(now, from, form.into(), ask, original, effects)
+    };
+    if !may_ask_group(host, from, frame, &ask) {
+        return Flow::Next;
     }
+    let form = Form::of(frame);
+    // Where the group may be another node's, that one is asked in the client's words.
+    let original =
+        host.state.cluster.is_some().then(|| Original { form, body: Bytes::copy_from_slice(frame.body) });
+    host.ask_group(now, from, form.into(), ask, original, effects)
 }
 
 /// What a request about groups asks; none if it is about something else.

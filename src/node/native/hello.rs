@@ -10,87 +10,103 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{FIRST_BYTES, Frame, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
 
+use super::decode;
+use super::refuse;
+use super::reply;
 use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    /// Closes a connection whose client speaks another protocol. It gets no answer: a Kafka client would take the beginning of one for
-    /// a length of more than a gigabyte, and make room for that.
-    pub(super) fn turn_stranger_away(&mut self, now: Now, from: &Requester, bytes: &[u8]) -> bool {
-        if bytes.len() < KNOWN_BY_BYTES || bytes.starts_with(&FIRST_BYTES) {
-            return false;
-        }
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return false };
-        if connection.phase() != Phase::Greeting {
-            return false;
-        }
-        connection.close();
-        match Speech::of(bytes) {
-            Some(spoken) => {
-                self.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Native, spoken);
-            }
-            None => {
-                let connection = from.connection;
-                tracing::debug!(?connection, "a native connection is closed: it begins with something else");
-            }
-        }
-        true
+/// Closes a connection whose client speaks another protocol. It gets no answer: a Kafka client would take the beginning of one for
+/// a length of more than a gigabyte, and make room for that.
+pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) -> bool {
+    if bytes.len() < KNOWN_BY_BYTES || bytes.starts_with(&FIRST_BYTES) {
+        return false;
     }
+    let Some(connection) = clients.connections.get_mut(&from.connection) else { return false };
+    if connection.phase() != Phase::Greeting {
+        return false;
+    }
+    connection.close();
+    match Speech::of(bytes) {
+        Some(spoken) => {
+            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Native, spoken);
+        }
+        None => {
+            let connection = from.connection;
+            tracing::debug!(?connection, "a native connection is closed: it begins with something else");
+        }
+    }
+    true
+}
 
-    /// Tells a client whose connection is one too many which limit that is, and closes it. Whether it is.
-    pub(super) fn turn_unseated_away(&mut self, now: Now, from: &Requester, frame: &Frame<'_>) -> bool {
-        let Some(full) = self.login_desk.seating.turn_away(now.mono, from) else { return false };
-        self.refuse(
+/// Tells a client whose connection is one too many which limit that is, and closes it. Whether it is.
+pub(super) fn turn_unseated_away(
+    host: &mut ShardHost,
+    now: Now,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> bool {
+    let Some(full) = host.access.login_desk.seating.turn_away(now.mono, from) else { return false };
+    refuse(
+        &mut host.clients,
+        from,
+        frame.header.api,
+        frame.header.correlation,
+        ErrorCode::OverBudget,
+        &full.to_string(),
+    );
+    host.clients.connections.entry(from.connection).and_modify(Connection::close);
+    true
+}
+
+pub(super) fn native_hello(host: &mut ShardHost, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(request) = decode::<HelloRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    let HelloRequest { version_min, version_max, client_name, client_version } = request;
+    if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {
+        let problem = format!(
+            "the client speaks protocol versions {version_min} to {version_max}, this broker {PROTOCOL_VERSION}"
+        );
+        let correlation = frame.header.correlation;
+        refuse(
+            &mut host.clients,
             from,
             frame.header.api,
-            frame.header.correlation,
-            ErrorCode::OverBudget,
-            &full.to_string(),
+            correlation,
+            ErrorCode::UnsupportedVersion,
+            &problem,
         );
-        self.connections.entry(from.connection).and_modify(Connection::close);
-        true
+        host.clients.connections.entry(from.connection).and_modify(Connection::close);
+        return Flow::Next;
     }
-
-    pub(super) fn native_hello(&mut self, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(request) = self.decode::<HelloRequest>(from, frame) else { return Flow::Next };
-        let HelloRequest { version_min, version_max, client_name, client_version } = request;
-        if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {
-            let problem = format!(
-                "the client speaks protocol versions {version_min} to {version_max}, this broker {PROTOCOL_VERSION}"
-            );
-            let correlation = frame.header.correlation;
-            self.refuse(from, frame.header.api, correlation, ErrorCode::UnsupportedVersion, &problem);
-            self.connections.entry(from.connection).and_modify(Connection::close);
-            return Flow::Next;
-        }
-        if from.encryption.is_none() && self.wrong_ports.needs_tls() {
-            let problem = "this broker takes encrypted connections alone; give the authority of its certificate with --ca";
-            let correlation = frame.header.correlation;
-            self.refuse(from, frame.header.api, correlation, ErrorCode::Unsupported, problem);
-            self.connections.entry(from.connection).and_modify(Connection::close);
-            return Flow::Next;
-        }
-        let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
-        if !may_be_gateway && self.turn_unseated_away(now, from, frame) {
-            return Flow::Next;
-        }
-        let response = HelloResponse {
-            version: PROTOCOL_VERSION,
-            cluster_id: self.cluster_id(),
-            node: self.identity.node,
-            shard: self.identity.shard,
-            shards: self.identity.endpoints.clone(),
-            frame_bytes_max: self.identity.frame_bytes_max,
-            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
-        };
-        self.connections.entry(from.connection).and_modify(Connection::greet);
-        // Its quota outlasts an upgrade.
-        let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
-        self.name_client(from.connection, name.unwrap_or(&client_name));
-        self.reply(from, frame, &response)
+    if from.encryption.is_none() && host.clients.wrong_ports.needs_tls() {
+        let problem =
+            "this broker takes encrypted connections alone; give the authority of its certificate with --ca";
+        let correlation = frame.header.correlation;
+        refuse(&mut host.clients, from, frame.header.api, correlation, ErrorCode::Unsupported, problem);
+        host.clients.connections.entry(from.connection).and_modify(Connection::close);
+        return Flow::Next;
     }
+    let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
+    if !may_be_gateway && turn_unseated_away(host, now, from, frame) {
+        return Flow::Next;
+    }
+    let response = HelloResponse {
+        version: PROTOCOL_VERSION,
+        cluster_id: host.state.cluster_id(),
+        node: host.state.identity.node,
+        shard: host.state.identity.shard,
+        shards: host.state.identity.endpoints.clone(),
+        frame_bytes_max: host.state.identity.frame_bytes_max,
+        broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    host.clients.connections.entry(from.connection).and_modify(Connection::greet);
+    // Its quota outlasts an upgrade.
+    let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
+    host.clients.name_client(from.connection, name.unwrap_or(&client_name));
+    reply(&mut host.clients, from, frame, &response)
 }
 
 #[cfg(test)]
@@ -124,7 +140,7 @@ mod tests {
             node.send(connection, first);
             assert!(node.take_sent(connection).is_empty(), "{spoken:?}");
             assert!(node.is_closed(connection), "{spoken:?}");
-            assert!(node.shard(0).wrong_ports.told.contains_key(&(served, spoken)), "{spoken:?}");
+            assert!(node.shard(0).clients.wrong_ports.told.contains_key(&(served, spoken)), "{spoken:?}");
         }
     }
 
@@ -136,6 +152,6 @@ mod tests {
         let sent = node.take_sent(connection);
         let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
         assert_eq!(answer.header.error, ErrorCode::UnsupportedVersion.number());
-        assert!(node.is_closed(connection) && node.shard(0).wrong_ports.told.is_empty());
+        assert!(node.is_closed(connection) && node.shard(0).clients.wrong_ports.told.is_empty());
     }
 }

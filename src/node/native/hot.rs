@@ -7,40 +7,41 @@ use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::hot::{HotRequest, HotResponse, ShardHeat};
 
 use super::Form;
+use super::decode;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    pub(super) fn native_hot(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(HotRequest { this_node_only }) = self.decode(from, frame) else { return Flow::Next };
-        let all: Vec<ShardId> = (0..self.identity.shards).map(ShardId).collect();
-        self.stats(from, Form::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
-    }
+pub(super) fn native_hot(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(HotRequest { this_node_only }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    host.stats(from, Form::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
+}
 
-    /// What a client may see of what shards have told.
-    pub(super) fn hot_partitions(
-        &self,
-        from: &Requester,
-        this_node_only: bool,
-        mut shards: Vec<ShardHeat>,
-    ) -> HotResponse {
-        let judge = self.judge();
-        shards.sort_by_key(|heat| (heat.node, heat.shard));
-        for heat in &mut shards {
-            heat.partitions.retain(|busy| judge.shows(from, Resource::topic(&busy.topic)));
-            for busy in &mut heat.partitions {
-                let may_read = judge.grants(from, Operation::Read, Resource::topic(&busy.topic));
-                busy.keys.take_if(|_| !may_read);
-            }
+/// What a client may see of what shards have told.
+pub(super) fn hot_partitions(
+    host: &ShardHost,
+    from: &Requester,
+    this_node_only: bool,
+    mut shards: Vec<ShardHeat>,
+) -> HotResponse {
+    let judge = host.judge();
+    shards.sort_by_key(|heat| (heat.node, heat.shard));
+    for heat in &mut shards {
+        heat.partitions.retain(|busy| judge.shows(from, Resource::topic(&busy.topic)));
+        for busy in &mut heat.partitions {
+            let may_read = judge.grants(from, Operation::Read, Resource::topic(&busy.topic));
+            busy.keys.take_if(|_| !may_read);
         }
-        let unheard = if this_node_only { Vec::new() } else { self.unheard_nodes(&shards) };
-        HotResponse { shards, unheard }
     }
+    let unheard = if this_node_only { Vec::new() } else { host.state.unheard_nodes(&shards) };
+    HotResponse { shards, unheard }
 }

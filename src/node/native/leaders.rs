@@ -4,30 +4,28 @@ use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::leaders::{PartitionLeader, TopicLeaders};
 
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
-impl ShardHost {
-    pub(super) fn topic_leaders(&self, topic: TopicId) -> TopicLeaders {
-        let partitions = self.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
-        TopicLeaders { partitions: partitions.map(|partition| self.partition_leader(partition)).collect() }
-    }
+pub(super) fn topic_leaders(state: &ShardState, topic: TopicId) -> TopicLeaders {
+    let partitions = state.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
+    TopicLeaders { partitions: partitions.map(|partition| partition_leader(state, partition)).collect() }
+}
 
-    fn partition_leader(&self, partition: PartitionId) -> PartitionLeader {
-        let (leader, epoch) = self.known_leader(partition);
-        let shard = leader.and_then(|node| self.shard_on(node, partition));
-        match leader.zip(shard) {
-            Some((node, shard)) => PartitionLeader { node, shard, epoch },
-            None => PartitionLeader { node: NO_NODE, shard: ShardId(0), epoch },
-        }
+fn partition_leader(state: &ShardState, partition: PartitionId) -> PartitionLeader {
+    let (leader, epoch) = state.known_leader(partition);
+    let shard = leader.and_then(|node| shard_on(state, node, partition));
+    match leader.zip(shard) {
+        Some((node, shard)) => PartitionLeader { node, shard, epoch },
+        None => PartitionLeader { node: NO_NODE, shard: ShardId(0), epoch },
     }
+}
 
-    /// The shard of a node that owns a partition there.
-    fn shard_on(&self, node: NodeId, partition: PartitionId) -> Option<ShardId> {
-        if node == self.identity.node {
-            return Some(self.owner(partition));
-        }
-        self.counterpart(node, partition).map(|peer| peer.shard)
+/// The shard of a node that owns a partition there.
+fn shard_on(state: &ShardState, node: NodeId, partition: PartitionId) -> Option<ShardId> {
+    if node == state.identity.node {
+        return Some(state.owner(partition));
     }
+    state.counterpart(node, partition).map(|peer| peer.shard)
 }
 
 #[cfg(test)]

@@ -23,15 +23,13 @@ struct Told {
     acls: Vec<AclEntry>,
 }
 
-impl ShardHost {
-    pub(super) fn native_list_acls(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        self.answer_in_pieces(from, Told { form: Form::of(frame), last: None, acls: Vec::new() })
-    }
+pub(super) fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    host.answer_in_pieces(from, Told { form: Form::of(frame), last: None, acls: Vec::new() })
 }
 
 impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
-        let permissions = host.catalog.permissions();
+        let permissions = host.state.catalog.permissions();
         while left.is_left() {
             left.spend(1);
             let mut last = None;
@@ -41,7 +39,7 @@ impl LongAnswer for Told {
             }
             let Some(last) = last else {
                 let (acls, trial) = (core::mem::take(&mut self.acls), permissions.trial());
-                let force = Force::of(host.login_desk.logins.demand, trial).number();
+                let force = Force::of(host.access.login_desk.logins.demand, trial).number();
                 return Some(vec![Segment::made(self.form.encode(&AclsResponse { acls, trial, force }))]);
             };
             self.last = Some(last.clone());

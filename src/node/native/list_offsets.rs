@@ -11,6 +11,8 @@ use ringmain_wire::native::messages::{
     TIMESTAMP_START,
 };
 
+use super::decode;
+use super::refuse;
 use super::{Form, code_of};
 use crate::data::list_offsets::Listed;
 use crate::data::{OffsetFound, OffsetWanted, Position};
@@ -22,33 +24,33 @@ use crate::host::requester::Requester;
 /// Partitions that one request may look into.
 const PARTS_MAX: usize = 256;
 
-impl ShardHost {
-    pub(super) fn native_list_offsets(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<ListOffsetsRequest>(from, frame) else { return Flow::Next };
-        if request.parts.is_empty() || request.parts.len() > PARTS_MAX {
-            let problem = "a list-offsets request has 1 to 256 parts";
-            let header = frame.header;
-            self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
-            return Flow::Next;
-        }
-        let wanted = request.parts.into_iter().map(|part| OffsetWanted {
-            isolation: Isolation::Committed,
-            partition: PartitionId::new(part.topic, part.partition),
-            leader_epoch: LeaderEpoch(-1),
-            position: match part.timestamp {
-                TIMESTAMP_END => Position::End,
-                TIMESTAMP_START => Position::Start,
-                TIMESTAMP_KNOWN_END => Position::KnownEnd,
-                time => Position::Time(time),
-            },
-        });
-        self.list_offsets(from, Form::of(frame).into(), wanted.collect(), effects)
+pub(super) fn native_list_offsets(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<ListOffsetsRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if request.parts.is_empty() || request.parts.len() > PARTS_MAX {
+        let problem = "a list-offsets request has 1 to 256 parts";
+        let header = frame.header;
+        refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
+        return Flow::Next;
     }
+    let wanted = request.parts.into_iter().map(|part| OffsetWanted {
+        isolation: Isolation::Committed,
+        partition: PartitionId::new(part.topic, part.partition),
+        leader_epoch: LeaderEpoch(-1),
+        position: match part.timestamp {
+            TIMESTAMP_END => Position::End,
+            TIMESTAMP_START => Position::Start,
+            TIMESTAMP_KNOWN_END => Position::KnownEnd,
+            time => Position::Time(time),
+        },
+    });
+    host.list_offsets(from, Form::of(frame).into(), wanted.collect(), effects)
 }
 
 impl Form {

@@ -7,6 +7,8 @@ use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::messages::{ListTopicsRequest, ListTopicsResponse, TopicSummary};
 
 use super::Form;
+use super::decode;
+use super::topics::refuses_to_list;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -24,25 +26,25 @@ struct Told {
     topics: Vec<TopicSummary>,
 }
 
-impl ShardHost {
-    pub(super) fn native_list_topics(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(request) = self.decode::<ListTopicsRequest>(from, frame) else { return Flow::Next };
-        if self.refuses_to_list(from, frame) {
-            return Flow::Next;
-        }
-        let (form, internal) = (Form::of(frame), request.internal);
-        self.answer_in_pieces(
-            from,
-            Told { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
-        )
+pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(request) = decode::<ListTopicsRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if refuses_to_list(host, from, frame) {
+        return Flow::Next;
     }
+    let (form, internal) = (Form::of(frame), request.internal);
+    host.answer_in_pieces(
+        from,
+        Told { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
+    )
 }
 
 impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
-            let Some(topic) = self.walk.next(&host.catalog) else {
+            let Some(topic) = self.walk.next(&host.state.catalog) else {
                 let topics = core::mem::take(&mut self.topics);
                 return Some(vec![Segment::made(self.form.encode(&ListTopicsResponse { topics }))]);
             };

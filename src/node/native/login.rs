@@ -8,36 +8,46 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::users::{LoginRequest, LoginResponse};
 
+use super::decode;
+use super::refuse;
+use super::reply;
 use crate::host::ShardHost;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    pub(super) fn native_login(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(LoginRequest { mechanism, message }) = self.decode(from, frame) else { return Flow::Next };
-        let header = frame.header;
-        if self.login_desk.logins.demand == Demand::Off {
-            // Who may do everything without it has no reason to fail for that.
-            let problem = "nobody logs in to this broker; it is started without --auth";
-            self.refuse(from, header.api, header.correlation, ErrorCode::UnsupportedVersion, problem);
-            return Flow::Next;
+pub(super) fn native_login(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(LoginRequest { mechanism, message }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let header = frame.header;
+    if host.access.login_desk.logins.demand == Demand::Off {
+        // Who may do everything without it has no reason to fail for that.
+        let problem = "nobody logs in to this broker; it is started without --auth";
+        refuse(
+            &mut host.clients,
+            from,
+            header.api,
+            header.correlation,
+            ErrorCode::UnsupportedVersion,
+            problem,
+        );
+        return Flow::Next;
+    }
+    if let Some(mechanism) = mechanism_of(mechanism) {
+        // The first message begins it, the second goes on.
+        host.clients.begin_login(now, from, Way::Scram(mechanism));
+    }
+    match host.go_on_with_login(now, from, &message) {
+        Ok(Step::Challenge(message) | Step::Known(_, message)) => {
+            reply(&mut host.clients, from, frame, &LoginResponse { message: message.into_bytes() })
         }
-        if let Some(mechanism) = mechanism_of(mechanism) {
-            // The first message begins it, the second goes on.
-            self.begin_login(now, from, Way::Scram(mechanism));
-        }
-        match self.go_on_with_login(now, from, &message) {
-            Ok(Step::Challenge(message) | Step::Known(_, message)) => {
-                self.reply(from, frame, &LoginResponse { message: message.into_bytes() })
-            }
-            Ok(Step::Check(_)) => unreachable!("nobody shows his password here"),
-            Err(refusal) => {
-                let (code, problem) = told(refusal);
-                self.refuse(from, header.api, header.correlation, code, problem);
-                self.connections.entry(from.connection).and_modify(Connection::close);
-                Flow::Next
-            }
+        Ok(Step::Check(_)) => unreachable!("nobody shows his password here"),
+        Err(refusal) => {
+            let (code, problem) = told(refusal);
+            refuse(&mut host.clients, from, header.api, header.correlation, code, problem);
+            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+            Flow::Next
         }
     }
 }

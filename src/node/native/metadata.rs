@@ -12,6 +12,10 @@ use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
 use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata};
 
+use super::decode;
+use super::leaders::topic_leaders;
+use super::topics::refuses_to_list;
+use super::topics::topic_metadata;
 use super::{Form, code_of};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -50,22 +54,20 @@ enum Next {
     Hidden,
 }
 
-impl ShardHost {
-    pub(super) fn native_metadata(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(request) = self.decode::<MetadataRequest>(from, frame) else { return Flow::Next };
-        let with_leaders = frame.header.api == Api::Leaders.number();
-        // Who wants leaders as well goes by what this node knows.
-        if request.topics.is_none() && !with_leaders && self.refuses_to_list(from, frame) {
-            return Flow::Next;
-        }
-        let left = match request.topics {
-            None => Left::All(TopicWalk::new()),
-            Some(names) => Left::These(names.into_iter().collect()),
-        };
-        let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
-        let (form, asker) = (Form::of(frame), from.clone());
-        self.answer_in_pieces(from, Told { form, from: asker, left, topics, leaders, partitions: 0 })
+pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(request) = decode::<MetadataRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    let with_leaders = frame.header.api == Api::Leaders.number();
+    // Who wants leaders as well goes by what this node knows.
+    if request.topics.is_none() && !with_leaders && refuses_to_list(host, from, frame) {
+        return Flow::Next;
     }
+    let left = match request.topics {
+        None => Left::All(TopicWalk::new()),
+        Some(names) => Left::These(names.into_iter().collect()),
+    };
+    let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
+    let (form, asker) = (Form::of(frame), from.clone());
+    host.answer_in_pieces(from, Told { form, from: asker, left, topics, leaders, partitions: 0 })
 }
 
 impl Told {
@@ -75,11 +77,11 @@ impl Told {
         let is_fenced = host.is_fenced() && !from.is_node_itself;
         match left {
             Left::All(walk) => {
-                let topic = walk.next(&host.catalog)?;
+                let topic = walk.next(&host.state.catalog)?;
                 let is_told = !is_fenced
                     && !topic.is_internal()
                     && host.judge().shows(from, Resource::topic(&topic.name));
-                Some(if is_told { Next::Topic(host.topic_metadata(topic)) } else { Next::Hidden })
+                Some(if is_told { Next::Topic(topic_metadata(&host.state, topic)) } else { Next::Hidden })
             }
             Left::These(names) => {
                 let name = names.pop_first()?;
@@ -91,9 +93,9 @@ impl Told {
                     return Some(Next::Topic(TopicMetadata { error, name, ..Default::default() }));
                 }
                 Some(Next::Topic(match host.topic_named_for(from, &name) {
-                    Some(topic) => host.topic_metadata(topic),
+                    Some(topic) => topic_metadata(&host.state, topic),
                     None => {
-                        let error = code_of(host.why_unknown()).number();
+                        let error = code_of(host.state.why_unknown()).number();
                         TopicMetadata { error, name, ..Default::default() }
                     }
                 }))
@@ -117,7 +119,7 @@ impl Told {
         match self.leaders.take() {
             None => self.form.encode(&MetadataResponse { topics }),
             Some(leaders) => {
-                let (cluster_id, nodes) = (host.cluster_id(), host.native_endpoints());
+                let (cluster_id, nodes) = (host.state.cluster_id(), host.state.native_endpoints());
                 self.form.encode(&LeadersResponse { cluster_id, nodes, topics, leaders })
             }
         }
@@ -141,7 +143,7 @@ impl LongAnswer for Told {
                 continue;
             }
             if let Some(leaders) = &mut self.leaders {
-                leaders.push(host.topic_leaders(topic.id));
+                leaders.push(topic_leaders(&host.state, topic.id));
             }
             self.topics.push(topic);
         }

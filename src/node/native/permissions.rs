@@ -15,144 +15,164 @@ use ringmain_wire::native::groups::CommittedOffsetsResponse;
 use ringmain_wire::native::permissions::AlterAclsRequest;
 
 use super::Form;
+use super::decode;
+use super::refuse;
 use super::registry::{self, Need};
 use crate::data::PartError;
 use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::words;
 use crate::host::requester::Requester;
 
-impl ShardHost {
-    /// Whether a client may ask that at all; if not, it is told so.
-    pub(super) fn may_ask(&mut self, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
-        match registry::row(api).0 {
-            Need::Nothing | Need::Named => true,
-            Need::Cluster(operation) => self.may(from, frame, operation, Resource::CLUSTER),
-        }
+/// Whether a client may ask that at all; if not, it is told so.
+pub(super) fn may_ask(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
+    match registry::row(api).0 {
+        Need::Nothing | Need::Named => true,
+        Need::Cluster(operation) => may(host, from, frame, operation, Resource::CLUSTER),
     }
+}
 
-    /// Whether a client may do something; if not, it is told so.
-    pub(super) fn may(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> bool {
-        let is_permitted = self.permits(from, &name_of(frame), operation, resource);
-        if !is_permitted {
-            self.refuse_permission(from, frame, &words(from, operation, resource));
-        }
-        is_permitted
+/// Whether a client may do something; if not, it is told so.
+pub(super) fn may(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> bool {
+    let is_permitted = host.permits(from, &name_of(frame), operation, resource);
+    if !is_permitted {
+        refuse_permission(&mut host.clients, from, frame, &words(from, operation, resource));
     }
+    is_permitted
+}
 
-    /// Whether a client may create a topic; if not, it is told so.
-    pub(super) fn may_create(&mut self, from: &Requester, frame: &Frame<'_>, name: &str) -> bool {
-        let is_permitted = self.permits_topic(from, &name_of(frame), name);
-        if !is_permitted {
-            self.refuse_permission(from, frame, &words(from, Operation::Create, Resource::topic(name)));
-        }
-        is_permitted
+/// Whether a client may create a topic; if not, it is told so.
+pub(super) fn may_create(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, name: &str) -> bool {
+    let is_permitted = host.permits_topic(from, &name_of(frame), name);
+    if !is_permitted {
+        refuse_permission(
+            &mut host.clients,
+            from,
+            frame,
+            &words(from, Operation::Create, Resource::topic(name)),
+        );
     }
+    is_permitted
+}
 
-    pub(super) fn refuse_permission(&mut self, from: &Requester, frame: &Frame<'_>, words: &str) {
-        self.refuse(from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, words);
+pub(super) fn refuse_permission(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, words: &str) {
+    refuse(clients, from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, words);
+}
+
+/// Whether a client may ask that about a group and the topics that it names; if not, it is told so.
+pub(super) fn may_ask_group(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    ask: &Request,
+) -> bool {
+    if host.judge().is_open() {
+        return true;
     }
-
-    /// Whether a client may ask that about a group and the topics that it names; if not, it is told so.
-    pub(super) fn may_ask_group(&mut self, from: &Requester, frame: &Frame<'_>, ask: &Request) -> bool {
-        if self.judge().is_open() {
-            return true;
+    let (of_group, of_topics, topics): (_, _, Vec<&str>) = match ask {
+        Request::Commit(commit) => {
+            let topics = commit.offsets.iter().map(|offset| offset.topic.as_str()).collect();
+            (Operation::Read, Operation::Read, topics)
         }
-        let (of_group, of_topics, topics): (_, _, Vec<&str>) = match ask {
-            Request::Commit(commit) => {
-                let topics = commit.offsets.iter().map(|offset| offset.topic.as_str()).collect();
-                (Operation::Read, Operation::Read, topics)
-            }
-            Request::FetchOffsets(fetch) => {
-                let topics = fetch.topics.iter().flatten().map(|(topic, _)| topic.as_str()).collect();
-                (Operation::Describe, Operation::Describe, topics)
-            }
-            Request::DeleteOffsets(delete) => {
-                let topics = delete.partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-                (Operation::Delete, Operation::Read, topics)
-            }
-            Request::Join(_) | Request::Sync(_) | Request::Heartbeat(_) | Request::Leave(_) => {
-                (Operation::Read, Operation::Read, Vec::new())
-            }
-            Request::Describe(_) => (Operation::Describe, Operation::Describe, Vec::new()),
-            Request::Delete(_) => (Operation::Delete, Operation::Delete, Vec::new()),
-            // Groups that may not be seen are left out.
-            Request::List(_) => return true,
-            Request::CommitInTransaction(..) | Request::EndTransaction(_) => {
-                unreachable!("no client asks that itself")
-            }
-            Request::ConsumerHeartbeat(_) | Request::DescribeConsumers(_) => {
-                unreachable!("native clients speak the classic protocol")
-            }
-        };
-        let group = Resource::group(ask.group().unwrap_or_default());
-        let mut topics = topics;
-        topics.sort_unstable();
-        topics.dedup();
-        self.may(from, frame, of_group, group)
-            && topics.into_iter().all(|topic| self.may(from, frame, of_topics, Resource::topic(topic)))
+        Request::FetchOffsets(fetch) => {
+            let topics = fetch.topics.iter().flatten().map(|(topic, _)| topic.as_str()).collect();
+            (Operation::Describe, Operation::Describe, topics)
+        }
+        Request::DeleteOffsets(delete) => {
+            let topics = delete.partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+            (Operation::Delete, Operation::Read, topics)
+        }
+        Request::Join(_) | Request::Sync(_) | Request::Heartbeat(_) | Request::Leave(_) => {
+            (Operation::Read, Operation::Read, Vec::new())
+        }
+        Request::Describe(_) => (Operation::Describe, Operation::Describe, Vec::new()),
+        Request::Delete(_) => (Operation::Delete, Operation::Delete, Vec::new()),
+        // Groups that may not be seen are left out.
+        Request::List(_) => return true,
+        Request::CommitInTransaction(..) | Request::EndTransaction(_) => {
+            unreachable!("no client asks that itself")
+        }
+        Request::ConsumerHeartbeat(_) | Request::DescribeConsumers(_) => {
+            unreachable!("native clients speak the classic protocol")
+        }
+    };
+    let group = Resource::group(ask.group().unwrap_or_default());
+    let mut topics = topics;
+    topics.sort_unstable();
+    topics.dedup();
+    may(host, from, frame, of_group, group)
+        && topics.into_iter().all(|topic| may(host, from, frame, of_topics, Resource::topic(topic)))
+}
+
+/// The answer to a question about a group, without offsets in topics that its client may not see. It may be another node's.
+pub(crate) fn without_hidden_offsets(host: &ShardHost, from: &Requester, answer: Bytes) -> Bytes {
+    let judge = host.judge();
+    if !judge.is_strict() {
+        return answer;
     }
-
-    /// The answer to a question about a group, without offsets in topics that its client may not see. It may be another node's.
-    pub(crate) fn without_hidden_offsets(&self, from: &Requester, answer: Bytes) -> Bytes {
-        let judge = self.judge();
-        if !judge.is_strict() {
-            return answer;
-        }
-        let Ok(Some((told, _))) = frame::split(&answer, u32::MAX) else { return answer };
-        if told.header.error != 0 || told.header.api != Api::CommittedOffsets.number() {
-            return answer;
-        }
-        let Ok(mut body) = frame::decode::<CommittedOffsetsResponse>(told.body) else { return answer };
-        let count = body.offsets.len();
-        body.offsets.retain(|offset| judge.shows(from, Resource::topic(&offset.topic)));
-        if body.offsets.len() == count { answer } else { Form::of(&told).encode(&body) }
+    let Ok(Some((told, _))) = frame::split(&answer, u32::MAX) else { return answer };
+    if told.header.error != 0 || told.header.api != Api::CommittedOffsets.number() {
+        return answer;
     }
+    let Ok(mut body) = frame::decode::<CommittedOffsetsResponse>(told.body) else { return answer };
+    let count = body.offsets.len();
+    body.offsets.retain(|offset| judge.shows(from, Resource::topic(&offset.topic)));
+    if body.offsets.len() == count { answer } else { Form::of(&told).encode(&body) }
+}
 
-    /// Why a client may not do that with the records of a partition. Native requests name topics by their ids.
-    pub(crate) fn refuse_records(
-        &self,
-        from: &Requester,
-        api: &dyn Display,
-        operation: Operation,
-        partition: PartitionId,
-    ) -> Option<PartError> {
-        if self.withholds_records(from) {
-            return Some(Reason::NotLeader.into());
-        }
-        if self.judge().is_open() {
-            return None;
-        }
-        // Another shard may have heard of a topic that is not known here.
-        let Some(topic) = self.catalog.topic_of(partition) else { return Some(self.why_unknown().into()) };
-        let topic = Resource::topic(&topic.name);
-        let is_permitted = self.permits(from, api, operation, topic);
-        (!is_permitted).then(|| PartError::because(Reason::NotPermitted, words(from, operation, topic)))
+/// Why a client may not do that with the records of a partition. Native requests name topics by their ids.
+pub(crate) fn refuse_records(
+    host: &ShardHost,
+    from: &Requester,
+    api: &dyn Display,
+    operation: Operation,
+    partition: PartitionId,
+) -> Option<PartError> {
+    if host.withholds_records(from) {
+        return Some(Reason::NotLeader.into());
     }
+    if host.judge().is_open() {
+        return None;
+    }
+    // Another shard may have heard of a topic that is not known here.
+    let Some(topic) = host.state.catalog.topic_of(partition) else {
+        return Some(host.state.why_unknown().into());
+    };
+    let topic = Resource::topic(&topic.name);
+    let is_permitted = host.permits(from, api, operation, topic);
+    (!is_permitted).then(|| PartError::because(Reason::NotPermitted, words(from, operation, topic)))
+}
 
-    pub(super) fn native_alter_acls(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<AlterAclsRequest>(from, frame) else { return Flow::Next };
-        match AlterAcls::parse(request) {
-            Ok(alter) => {
-                self.ask_controller(from, Form::of(frame).into(), [Command::AlterAcls(alter)].into(), effects)
-            }
-            Err(problem) => {
-                let header = frame.header;
-                self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, &problem);
-                Flow::Next
-            }
+pub(super) fn native_alter_acls(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<AlterAclsRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    match AlterAcls::parse(request) {
+        Ok(alter) => {
+            host.ask_controller(from, Form::of(frame).into(), [Command::AlterAcls(alter)].into(), effects)
+        }
+        Err(problem) => {
+            let header = frame.header;
+            refuse(
+                &mut host.clients,
+                from,
+                header.api,
+                header.correlation,
+                ErrorCode::InvalidRequest,
+                &problem,
+            );
+            Flow::Next
         }
     }
 }

@@ -328,7 +328,7 @@ fn in_a_trial_nothing_is_refused_and_all_of_it_counted() {
     for (api, request, ..) in about_the_cluster() {
         assert!(!is_refused(&mut node, &request), "{api}");
     }
-    assert_eq!(node.shard(0).audit.refused(), about_the_cluster().len() as u64);
+    assert_eq!(node.shard(0).access.audit.refused(), about_the_cluster().len() as u64);
 }
 
 #[test]
@@ -362,7 +362,7 @@ fn who_may_do_everything_needs_no_permission() {
     node.apply(&Change::SetUser { name: "root".to_owned(), user, secret: Secret::default() });
     for name in ["root", "ann"] {
         let connection = greet(&mut node);
-        let client = node.shard_mut(0).connections.get_mut(&connection).unwrap();
+        let client = node.shard_mut(0).clients.connections.get_mut(&connection).unwrap();
         client.log_in(name.into());
         node.send(connection, &request(Api::ListUsers, &(), &[]));
         let sent = node.take_sent(connection);

@@ -15,6 +15,9 @@ use ringmain_wire::native::messages::{
     ProducedPart as NativePart,
 };
 
+use super::permissions::refuse_records;
+use super::refuse;
+use super::refuse_body;
 use super::{Form, code_of};
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart};
 use crate::host::ShardHost;
@@ -25,49 +28,47 @@ use crate::host::requests::PARTS_MAX;
 
 const _: () = assert!(PRODUCE_PARTS_MAX <= PARTS_MAX);
 
-impl ShardHost {
-    pub(super) fn native_produce(
-        &mut self,
-        now: Now,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let request = match frame::access::<ProduceRequest>(frame.body) {
-            Ok(request) => request,
-            Err(error) => {
-                self.refuse_body(from, frame, error);
-                return Flow::Next;
-            }
-        };
-        if request.acks == ACKS_CHECK_ONLY {
-            let response = match refuse_write(self, from, request) {
-                Some(refusal) => Form::of(frame).refuse(&refusal),
-                None => Form::of(frame).produced(Vec::new()),
-            };
-            self.answer_at_once(from.connection, response);
+pub(super) fn native_produce(
+    host: &mut ShardHost,
+    now: Now,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let request = match frame::access::<ProduceRequest>(frame.body) {
+        Ok(request) => request,
+        Err(error) => {
+            refuse_body(&mut host.clients, from, frame, error);
             return Flow::Next;
         }
-        let acks = match check_request(request, frame.payload) {
-            Ok(acks) => acks,
-            Err((code, problem)) => {
-                self.refuse(from, frame.header.api, frame.header.correlation, code, problem);
-                return Flow::Next;
-            }
+    };
+    if request.acks == ACKS_CHECK_ONLY {
+        let response = match refuse_write(host, from, request) {
+            Some(refusal) => Form::of(frame).refuse(&refusal),
+            None => Form::of(frame).produced(Vec::new()),
         };
-        let parts = request.parts.iter().scan(frame.payload, |payload, part| {
-            let (batch, rest) = payload.split_at(part.length.to_native() as usize);
-            *payload = rest;
-            let index = PartitionIndex(part.partition.0.to_native());
-            let partition = PartitionId::new(TopicId(part.topic.0), index);
-            Some(ProducePart { partition, order: Order::ByClient, sender: None, batch })
-        });
-        let flow = self.produce(now, from, Some(Form::of(frame).into()), acks, parts, effects);
-        if flow == Flow::Next {
-            self.charge_produced(now.mono, from.connection, frame.body.len() + frame.payload.len());
-        }
-        flow
+        host.clients.answer_at_once(from.connection, response);
+        return Flow::Next;
     }
+    let acks = match check_request(request, frame.payload) {
+        Ok(acks) => acks,
+        Err((code, problem)) => {
+            refuse(&mut host.clients, from, frame.header.api, frame.header.correlation, code, problem);
+            return Flow::Next;
+        }
+    };
+    let parts = request.parts.iter().scan(frame.payload, |payload, part| {
+        let (batch, rest) = payload.split_at(part.length.to_native() as usize);
+        *payload = rest;
+        let index = PartitionIndex(part.partition.0.to_native());
+        let partition = PartitionId::new(TopicId(part.topic.0), index);
+        Some(ProducePart { partition, order: Order::ByClient, sender: None, batch })
+    });
+    let flow = host.produce(now, from, Some(Form::of(frame).into()), acks, parts, effects);
+    if flow == Flow::Next {
+        host.charge_produced(now.mono, from.connection, frame.body.len() + frame.payload.len());
+    }
+    flow
 }
 
 impl Form {
@@ -96,11 +97,11 @@ fn refuse_write(host: &ShardHost, from: &Requester, request: &ArchivedProduceReq
     request.parts.iter().find_map(|part| {
         let partition = PartitionId::new(TopicId(part.topic.0), PartitionIndex(part.partition.0.to_native()));
         if let Some(PartError { reason, message, .. }) =
-            host.refuse_records(from, &Api::Produce, Operation::Write, partition)
+            refuse_records(host, from, &Api::Produce, Operation::Write, partition)
         {
             return Some(Refusal { reason, message: message.unwrap_or_else(|| reason.to_string()) });
         }
-        let topic = host.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
+        let topic = host.state.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
         let message =
             format!("topic {:?} is the broker's own; it can be read and not written to", topic.name);
         Some(Refusal { reason: Reason::InvalidTopicName, message })

@@ -9,6 +9,8 @@ use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 
 use super::Form;
+use super::decode;
+use super::refuse;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -24,41 +26,46 @@ struct Told {
     quotas: Vec<QuotaEntry>,
 }
 
-impl ShardHost {
-    pub(super) fn native_alter_quota(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<QuotaEntry>(from, frame) else { return Flow::Next };
-        match AlterQuota::parse(&request) {
-            Ok(alter) => {
-                let commands = [Command::AlterQuota(alter)].into();
-                self.ask_controller(from, Form::of(frame).into(), commands, effects)
-            }
-            Err(problem) => {
-                let header = frame.header;
-                self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, &problem);
-                Flow::Next
-            }
+pub(super) fn native_alter_quota(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<QuotaEntry>(&mut host.clients, from, frame) else { return Flow::Next };
+    match AlterQuota::parse(&request) {
+        Ok(alter) => {
+            let commands = [Command::AlterQuota(alter)].into();
+            host.ask_controller(from, Form::of(frame).into(), commands, effects)
+        }
+        Err(problem) => {
+            let header = frame.header;
+            refuse(
+                &mut host.clients,
+                from,
+                header.api,
+                header.correlation,
+                ErrorCode::InvalidRequest,
+                &problem,
+            );
+            Flow::Next
         }
     }
+}
 
-    pub(super) fn native_list_quotas(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        self.answer_in_pieces(from, Told { form: Form::of(frame), last: None, quotas: Vec::new() })
-    }
+pub(super) fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    host.answer_in_pieces(from, Told { form: Form::of(frame), last: None, quotas: Vec::new() })
 }
 
 impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
-            let Some((entity, _)) = host.catalog.quotas().after(self.last.as_ref()).next() else {
+            let Some((entity, _)) = host.state.catalog.quotas().after(self.last.as_ref()).next() else {
                 let quotas = core::mem::take(&mut self.quotas);
                 return Some(vec![Segment::made(self.form.encode(&QuotasResponse { quotas }))]);
             };
-            let values = host.catalog.quotas().values(entity);
+            let values = host.state.catalog.quotas().values(entity);
             self.quotas.push(entry(entity, values.map(|(key, rate)| (key, Some(rate)))));
             self.last = Some(entity.clone());
         }

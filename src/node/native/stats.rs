@@ -14,6 +14,10 @@ use ringmain_wire::native::messages::{
     DescribeTopicRequest, StagesResponse, StatsRequest, StatsResponse, TopicSize, TopicSizesResponse,
 };
 
+use super::decode;
+use super::hot::hot_partitions;
+use super::permissions::may;
+use super::refuse;
 use super::{Form, code_of};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -21,118 +25,125 @@ use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
 use crate::host::stats::ShardReports;
 
-impl ShardHost {
-    pub(super) fn native_stats(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<StatsRequest>(from, frame) else { return Flow::Next };
-        let all = (0..self.identity.shards).map(ShardId);
-        let wanted: Vec<ShardId> = match request.shards {
-            None => all.collect(),
-            Some(shards) => all.filter(|shard| shards.contains(shard)).collect(),
-        };
-        let header = frame.header;
-        if wanted.is_empty() {
-            let problem =
-                format!("none of the shards asked for is one of this node's {}", self.identity.shards);
-            self.refuse(from, header.api, header.correlation, ErrorCode::InvalidRequest, &problem);
-            return Flow::Next;
-        }
-        let is_stages = header.api == Api::Stages.number();
-        let question = if is_stages { Question::Stages } else { Question::Stats };
-        self.stats(from, Form::of(frame).into(), question, &wanted, effects)
+pub(super) fn native_stats(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<StatsRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    let all = (0..host.state.identity.shards).map(ShardId);
+    let wanted: Vec<ShardId> = match request.shards {
+        None => all.collect(),
+        Some(shards) => all.filter(|shard| shards.contains(shard)).collect(),
+    };
+    let header = frame.header;
+    if wanted.is_empty() {
+        let problem =
+            format!("none of the shards asked for is one of this node's {}", host.state.identity.shards);
+        refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::InvalidRequest, &problem);
+        return Flow::Next;
     }
+    let is_stages = header.api == Api::Stages.number();
+    let question = if is_stages { Question::Stages } else { Question::Stats };
+    host.stats(from, Form::of(frame).into(), question, &wanted, effects)
+}
 
-    /// What the first shard knows of all nodes.
-    pub(super) fn native_of_first(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        question: Question,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        self.stats(from, Form::of(frame).into(), question, &[ShardId(0)], effects)
+/// What the first shard knows of all nodes.
+pub(super) fn native_of_first(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    question: Question,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    host.stats(from, Form::of(frame).into(), question, &[ShardId(0)], effects)
+}
+
+/// What topics take on the disks of this node.
+pub(super) fn native_topic_sizes(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    host.stats(from, Form::of(frame).into(), Question::Sizes, &all, effects)
+}
+
+/// Those of topics that a client may see.
+fn topic_sizes(host: &ShardHost, from: &Requester, sizes: Vec<(PartitionId, u64)>) -> TopicSizesResponse {
+    let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
+    for (partition, bytes) in sizes {
+        *by_topic.entry(partition.topic).or_default() += bytes;
     }
+    let is_shown = |id: &TopicId| {
+        let topic = host.state.catalog.by_id(*id);
+        topic.is_some_and(|topic| host.judge().shows(from, Resource::topic(&topic.name)))
+    };
+    let shown = by_topic.into_iter().filter(|(id, _)| is_shown(id));
+    TopicSizesResponse { topics: shown.map(|(id, bytes)| TopicSize { id, bytes }).collect() }
+}
 
-    /// What topics take on the disks of this node.
-    pub(super) fn native_topic_sizes(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let all: Vec<ShardId> = (0..self.identity.shards).map(ShardId).collect();
-        self.stats(from, Form::of(frame).into(), Question::Sizes, &all, effects)
+/// How the replicas of a topic stand.
+pub(super) fn native_describe_replicas(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(DescribeTopicRequest { name }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may(host, from, frame, Operation::Describe, Resource::topic(&name)) {
+        return Flow::Next;
     }
+    let Some(topic) = host.topic_named_for(from, &name).map(|topic| topic.id) else {
+        let Refusal { reason, message } = host.state.refuse_unknown_topic(&name);
+        refuse(
+            &mut host.clients,
+            from,
+            frame.header.api,
+            frame.header.correlation,
+            code_of(reason),
+            &message,
+        );
+        return Flow::Next;
+    };
+    let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    host.stats(from, Form::of(frame).into(), Question::Replicas(topic), &all, effects)
+}
 
-    /// Those of topics that a client may see.
-    fn topic_sizes(&self, from: &Requester, sizes: Vec<(PartitionId, u64)>) -> TopicSizesResponse {
-        let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
-        for (partition, bytes) in sizes {
-            *by_topic.entry(partition.topic).or_default() += bytes;
-        }
-        let is_shown = |id: &TopicId| {
-            let topic = self.catalog.by_id(*id);
-            topic.is_some_and(|topic| self.judge().shows(from, Resource::topic(&topic.name)))
-        };
-        let shown = by_topic.into_iter().filter(|(id, _)| is_shown(id));
-        TopicSizesResponse { topics: shown.map(|(id, bytes)| TopicSize { id, bytes }).collect() }
-    }
-
-    /// How the replicas of a topic stand.
-    pub(super) fn native_describe_replicas(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(DescribeTopicRequest { name }) = self.decode(from, frame) else { return Flow::Next };
-        if !self.may(from, frame, Operation::Describe, Resource::topic(&name)) {
-            return Flow::Next;
-        }
-        let Some(topic) = self.topic_named_for(from, &name).map(|topic| topic.id) else {
-            let Refusal { reason, message } = self.refuse_unknown_topic(&name);
-            self.refuse(from, frame.header.api, frame.header.correlation, code_of(reason), &message);
-            return Flow::Next;
-        };
-        let all: Vec<ShardId> = (0..self.identity.shards).map(ShardId).collect();
-        self.stats(from, Form::of(frame).into(), Question::Replicas(topic), &all, effects)
-    }
-
-    pub(crate) fn native_reports(
-        &self,
-        from: &Requester,
-        form: Form,
-        question: Question,
-        reports: ShardReports,
-    ) -> Bytes {
-        match question {
-            Question::Cluster => form.encode(&reports.cluster),
-            Question::Drivers => form.encode(&reports.drivers),
-            Question::Layout { .. } => form.encode(&*reports.layout),
-            Question::Loss => form.encode(&*reports.loss),
-            Question::Replicas(topic) => match self.catalog.by_id(topic) {
-                Some(topic) => form.encode(&self.topic_replicas(topic, reports.replicas)),
-                None => {
-                    let message = "the topic was deleted meanwhile".to_owned();
-                    form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
-                }
-            },
-            Question::Stats => form.encode(&StatsResponse {
-                cluster_id: self.cluster_id(),
-                node: self.identity.node,
-                broker_version: env!("CARGO_PKG_VERSION").to_owned(),
-                shards: reports.stats,
-            }),
-            Question::Stages => form.encode(&StagesResponse { shards: reports.stages }),
-            Question::Sizes => form.encode(&self.topic_sizes(from, reports.sizes)),
-            Question::Heat { this_node_only } => {
-                form.encode(&self.hot_partitions(from, this_node_only, reports.heat))
+pub(crate) fn native_reports(
+    host: &ShardHost,
+    from: &Requester,
+    form: Form,
+    question: Question,
+    reports: ShardReports,
+) -> Bytes {
+    match question {
+        Question::Cluster => form.encode(&reports.cluster),
+        Question::Drivers => form.encode(&reports.drivers),
+        Question::Layout { .. } => form.encode(&*reports.layout),
+        Question::Loss => form.encode(&*reports.loss),
+        Question::Replicas(topic) => match host.state.catalog.by_id(topic) {
+            Some(topic) => form.encode(&host.state.topic_replicas(topic, reports.replicas)),
+            None => {
+                let message = "the topic was deleted meanwhile".to_owned();
+                form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
-            Question::Quorum => unreachable!("no native client asks for that"),
+        },
+        Question::Stats => form.encode(&StatsResponse {
+            cluster_id: host.state.cluster_id(),
+            node: host.state.identity.node,
+            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+            shards: reports.stats,
+        }),
+        Question::Stages => form.encode(&StagesResponse { shards: reports.stages }),
+        Question::Sizes => form.encode(&topic_sizes(host, from, reports.sizes)),
+        Question::Heat { this_node_only } => {
+            form.encode(&hot_partitions(host, from, this_node_only, reports.heat))
         }
+        Question::Quorum => unreachable!("no native client asks for that"),
     }
 }

@@ -17,8 +17,14 @@ use ringmain_wire::native::messages::{
     DeleteTopicResponse, DescribeTopicRequest, PartitionMetadata, TopicDescription, TopicMetadata,
 };
 
+use super::decode;
+use super::permissions::may;
+use super::permissions::may_create;
+use super::refuse;
+use super::reply;
 use super::{Form, code_of};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::shows_setting;
@@ -27,214 +33,239 @@ use crate::host::requester::Requester;
 /// What a description names as the leader of a partition that has none now.
 const NO_LEADER: NodeId = NodeId(u32::MAX);
 
-impl ShardHost {
-    /// Whether there are topics, perhaps, of which this node has yet to learn; then it has told the client to ask again.
-    pub(super) fn refuses_to_list(&mut self, from: &Requester, frame: &Frame<'_>) -> bool {
-        let refusal = self.refuse_to_list();
-        if let Some(Refusal { reason, message }) = &refusal {
-            self.refuse(from, frame.header.api, frame.header.correlation, code_of(*reason), message);
-        }
-        refusal.is_some()
+/// Whether there are topics, perhaps, of which this node has yet to learn; then it has told the client to ask again.
+pub(super) fn refuses_to_list(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> bool {
+    let refusal = host.state.refuse_to_list();
+    if let Some(Refusal { reason, message }) = &refusal {
+        refuse(
+            &mut host.clients,
+            from,
+            frame.header.api,
+            frame.header.correlation,
+            code_of(*reason),
+            message,
+        );
     }
+    refusal.is_some()
+}
 
-    pub(super) fn native_describe_topic(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(request) = self.decode::<DescribeTopicRequest>(from, frame) else { return Flow::Next };
-        if !self.may(from, frame, Operation::Describe, Resource::topic(&request.name)) {
-            return Flow::Next;
-        }
-        match self.topic_named(&request.name) {
-            Some(topic) => {
-                let description = self.description(from, topic);
-                self.reply(from, frame, &description)
-            }
-            None => {
-                let Refusal { reason, message } = self.refuse_unknown_topic(&request.name);
-                self.refuse(from, frame.header.api, frame.header.correlation, code_of(reason), &message);
-                Flow::Next
-            }
-        }
+pub(super) fn native_describe_topic(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(request) = decode::<DescribeTopicRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may(host, from, frame, Operation::Describe, Resource::topic(&request.name)) {
+        return Flow::Next;
     }
-
-    pub(super) fn native_create_topic(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<CreateTopicRequest>(from, frame) else { return Flow::Next };
-        if !self.may_create(from, frame, &request.name) {
-            return Flow::Next;
+    match host.topic_named(&request.name) {
+        Some(topic) => {
+            let description = description(host, from, topic);
+            reply(&mut host.clients, from, frame, &description)
         }
-        // Clients from before there were clusters say 1 where nobody asked for more: in a cluster that means its default.
-        let is_default =
-            request.replication_factor == 1 && frame.header.api != Api::CreateTopicWithReplicas.number();
-        let command = Command::Create(CreateTopic {
-            name: request.name,
-            partitions: request.partitions,
-            replication_factor: if is_default { 0 } else { request.replication_factor },
-            configs: request.configs,
-            validate_only: request.validate_only,
-        });
-        self.change_partitions(now, from, frame, command, effects)
-    }
-
-    pub(super) fn native_alter_topic(
-        &mut self,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<AlterTopicRequest>(from, frame) else { return Flow::Next };
-        let AlterTopicRequest { name, set, unset } = request;
-        if !self.may(from, frame, Operation::AlterConfigs, Resource::topic(&name)) {
-            return Flow::Next;
-        }
-        let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
-        self.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
-    }
-
-    pub(super) fn native_add_partitions(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<AddPartitionsRequest>(from, frame) else { return Flow::Next };
-        if !self.may(from, frame, Operation::Alter, Resource::topic(&request.name)) {
-            return Flow::Next;
-        }
-        let command =
-            Command::AddPartitions(AddPartitions { name: request.name, partitions: request.partitions });
-        self.change_partitions(now, from, frame, command, effects)
-    }
-
-    pub(super) fn native_delete_topic(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let Some(request) = self.decode::<DeleteTopicRequest>(from, frame) else { return Flow::Next };
-        if !self.may(from, frame, Operation::Delete, Resource::topic(&request.name)) {
-            return Flow::Next;
-        }
-        let command = Command::Delete(DeleteTopic { name: request.name, id: None });
-        self.change_partitions(now, from, frame, command, effects)
-    }
-
-    /// Asks the controller, if the client's quota has room for that.
-    fn change_partitions(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-        command: Command,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let mut mutations = self.mutations(now, from, true);
-        if mutations.admit(&self.catalog, &command) {
-            return self.ask_for_mutations(
+        None => {
+            let Refusal { reason, message } = host.state.refuse_unknown_topic(&request.name);
+            refuse(
+                &mut host.clients,
                 from,
-                Form::of(frame).into(),
-                [command].into(),
-                &mutations,
-                effects,
+                frame.header.api,
+                frame.header.correlation,
+                code_of(reason),
+                &message,
             );
+            Flow::Next
         }
-        self.throttling.note_refused();
-        let problem = "the quota for creating and deleting partitions is used up; try again later, and see `ringmain quota list`";
-        self.refuse(from, frame.header.api, frame.header.correlation, code_of(Reason::OverBudget), problem);
-        Flow::Next
     }
+}
 
-    /// The answer to a request that asked for one decision, as they all do.
-    pub(crate) fn native_decision(&self, from: &Requester, form: Form, decisions: Vec<Decision>) -> Bytes {
-        match decisions.into_iter().next().expect("one was asked for") {
-            Ok(Decided::Topic(topic)) => match self.catalog.by_id(topic) {
-                Some(topic) => form.encode(&self.description(from, topic)),
-                None => {
-                    let message = "the topic was deleted meanwhile".to_owned();
-                    form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
+pub(super) fn native_create_topic(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<CreateTopicRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may_create(host, from, frame, &request.name) {
+        return Flow::Next;
+    }
+    // Clients from before there were clusters say 1 where nobody asked for more: in a cluster that means its default.
+    let is_default =
+        request.replication_factor == 1 && frame.header.api != Api::CreateTopicWithReplicas.number();
+    let command = Command::Create(CreateTopic {
+        name: request.name,
+        partitions: request.partitions,
+        replication_factor: if is_default { 0 } else { request.replication_factor },
+        configs: request.configs,
+        validate_only: request.validate_only,
+    });
+    change_partitions(host, now, from, frame, command, effects)
+}
+
+pub(super) fn native_alter_topic(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<AlterTopicRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let AlterTopicRequest { name, set, unset } = request;
+    if !may(host, from, frame, Operation::AlterConfigs, Resource::topic(&name)) {
+        return Flow::Next;
+    }
+    let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
+    host.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
+}
+
+pub(super) fn native_add_partitions(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<AddPartitionsRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may(host, from, frame, Operation::Alter, Resource::topic(&request.name)) {
+        return Flow::Next;
+    }
+    let command =
+        Command::AddPartitions(AddPartitions { name: request.name, partitions: request.partitions });
+    change_partitions(host, now, from, frame, command, effects)
+}
+
+pub(super) fn native_delete_topic(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<DeleteTopicRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may(host, from, frame, Operation::Delete, Resource::topic(&request.name)) {
+        return Flow::Next;
+    }
+    let command = Command::Delete(DeleteTopic { name: request.name, id: None });
+    change_partitions(host, now, from, frame, command, effects)
+}
+
+/// Asks the controller, if the client's quota has room for that.
+fn change_partitions(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    command: Command,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let mut mutations = host.mutations(now, from, true);
+    if mutations.admit(&host.state.catalog, &command) {
+        return host.ask_for_mutations(from, Form::of(frame).into(), [command].into(), &mutations, effects);
+    }
+    host.throttling.note_refused();
+    let problem = "the quota for creating and deleting partitions is used up; try again later, and see `ringmain quota list`";
+    refuse(
+        &mut host.clients,
+        from,
+        frame.header.api,
+        frame.header.correlation,
+        code_of(Reason::OverBudget),
+        problem,
+    );
+    Flow::Next
+}
+
+/// The answer to a request that asked for one decision, as they all do.
+pub(crate) fn native_decision(
+    host: &ShardHost,
+    from: &Requester,
+    form: Form,
+    decisions: Vec<Decision>,
+) -> Bytes {
+    match decisions.into_iter().next().expect("one was asked for") {
+        Ok(Decided::Topic(topic)) => match host.state.catalog.by_id(topic) {
+            Some(topic) => form.encode(&description(host, from, topic)),
+            None => {
+                let message = "the topic was deleted meanwhile".to_owned();
+                form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
+            }
+        },
+        Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
+        // Who asked knows all the rest of it.
+        Ok(Decided::Valid)
+            if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
+                .map(Api::number)
+                .contains(&form.api()) =>
+        {
+            form.encode(&())
+        }
+        Ok(Decided::Valid) => form.encode(&TopicDescription {
+            replication_factor: replicas_by_default(&host.state.catalog),
+            ..TopicDescription::default()
+        }),
+        Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
+        Err(refusal) => form.refuse(&refusal),
+    }
+}
+
+pub(super) fn topic_metadata(state: &ShardState, topic: &Topic) -> TopicMetadata {
+    TopicMetadata {
+        error: 0,
+        name: topic.name.clone(),
+        id: topic.id,
+        partitions: partition_metadata(state, topic),
+    }
+}
+
+/// A topic, with those of its settings that the client may see.
+fn description(host: &ShardHost, from: &Requester, topic: &Topic) -> TopicDescription {
+    let shown = topic.configs.iter().filter(|(key, _)| shows_setting(host.judge(), from, &topic.name, key));
+    let config = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
+    TopicDescription {
+        name: topic.name.clone(),
+        id: topic.id,
+        replication_factor: topic.replication_factor,
+        partitions: partition_metadata(&host.state, topic)
+            .into_iter()
+            .map(|part| with_leader(&host.state, topic, part))
+            .collect(),
+        configs: shown.map(config).collect(),
+    }
+}
+
+/// People want to know who really leads a partition; clients only need a node that takes what they send.
+fn with_leader(state: &ShardState, topic: &Topic, part: PartitionMetadata) -> PartitionMetadata {
+    match state.leader_among(PartitionId::new(topic.id, part.index), &topic.copies(part.index)) {
+        (Some(leader), leader_epoch) => PartitionMetadata { leader, leader_epoch, ..part },
+        (None, _) => PartitionMetadata { leader: NO_LEADER, leader_epoch: LeaderEpoch(-1), ..part },
+    }
+}
+
+fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadata> {
+    let partition = |id: PartitionId| {
+        let copies = topic.copies(id.index);
+        PartitionMetadata {
+            index: id.index,
+            leader: state.identity.node,
+            shard: state.owner(id),
+            // Of this node's shard, which sends on what another node leads.
+            leader_epoch: match copies.as_slice() {
+                [] => state.leader_epoch,
+                [only] if *only == state.identity.node && !topic.places.is_replicated(id.index) => {
+                    state.leader_epoch
                 }
+                _ => LeaderEpoch(-1),
             },
-            Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
-            // Who asked knows all the rest of it.
-            Ok(Decided::Valid)
-                if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
-                    .map(Api::number)
-                    .contains(&form.api()) =>
-            {
-                form.encode(&())
-            }
-            Ok(Decided::Valid) => form.encode(&TopicDescription {
-                replication_factor: replicas_by_default(&self.catalog),
-                ..TopicDescription::default()
-            }),
-            Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
-            Err(refusal) => form.refuse(&refusal),
+            // Of several copies the leader's is sound, and the others are filled from it.
+            damaged: copies.len() <= 1 && state.damaged.contains(&id),
         }
-    }
-
-    pub(super) fn topic_metadata(&self, topic: &Topic) -> TopicMetadata {
-        TopicMetadata {
-            error: 0,
-            name: topic.name.clone(),
-            id: topic.id,
-            partitions: self.partition_metadata(topic),
-        }
-    }
-
-    /// A topic, with those of its settings that the client may see.
-    fn description(&self, from: &Requester, topic: &Topic) -> TopicDescription {
-        let shown =
-            topic.configs.iter().filter(|(key, _)| shows_setting(self.judge(), from, &topic.name, key));
-        let config =
-            |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
-        TopicDescription {
-            name: topic.name.clone(),
-            id: topic.id,
-            replication_factor: topic.replication_factor,
-            partitions: self
-                .partition_metadata(topic)
-                .into_iter()
-                .map(|part| self.with_leader(topic, part))
-                .collect(),
-            configs: shown.map(config).collect(),
-        }
-    }
-
-    /// People want to know who really leads a partition; clients only need a node that takes what they send.
-    fn with_leader(&self, topic: &Topic, part: PartitionMetadata) -> PartitionMetadata {
-        match self.leader_among(PartitionId::new(topic.id, part.index), &topic.copies(part.index)) {
-            (Some(leader), leader_epoch) => PartitionMetadata { leader, leader_epoch, ..part },
-            (None, _) => PartitionMetadata { leader: NO_LEADER, leader_epoch: LeaderEpoch(-1), ..part },
-        }
-    }
-
-    fn partition_metadata(&self, topic: &Topic) -> Vec<PartitionMetadata> {
-        let partition = |id: PartitionId| {
-            let copies = topic.copies(id.index);
-            PartitionMetadata {
-                index: id.index,
-                leader: self.identity.node,
-                shard: self.owner(id),
-                // Of this node's shard, which sends on what another node leads.
-                leader_epoch: match copies.as_slice() {
-                    [] => self.leader_epoch,
-                    [only] if *only == self.identity.node && !topic.places.is_replicated(id.index) => {
-                        self.leader_epoch
-                    }
-                    _ => LeaderEpoch(-1),
-                },
-                // Of several copies the leader's is sound, and the others are filled from it.
-                damaged: copies.len() <= 1 && self.damaged.contains(&id),
-            }
-        };
-        topic.partition_ids().map(partition).collect()
-    }
+    };
+    topic.partition_ids().map(partition).collect()
 }
 
 #[cfg(test)]
@@ -284,7 +315,7 @@ mod tests {
             if is_current {
                 cluster.leaders.note_current();
             }
-            ShardHost { cluster: Some(cluster), ..host }
+            host.in_cluster(cluster)
         });
         if has_joined {
             let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
@@ -332,7 +363,7 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-            ShardHost { cluster: Some(cluster), ..host }
+            host.in_cluster(cluster)
         });
         let connection = greet(&mut node);
         // Whoever asks for all topics, and then for those that the node knows.
@@ -369,7 +400,7 @@ mod tests {
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
         assert_eq!(told(&mut node), ask_again, "what was created is still to come");
-        node.shard_mut(0).note_current();
+        node.shard_mut(0).state.note_current();
         assert_eq!(told(&mut node), listed);
         hear(&mut node, None);
         assert_eq!(told(&mut node), listed, "nobody is heard who has decided anything since");
@@ -382,7 +413,7 @@ mod tests {
         let members = [1, 2, 3, 4].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
         let mut node = TestNode::new(1, |mut host| {
-            host.catalog.apply(&members);
+            host.state.catalog.apply(&members);
             host
         });
         let connection = greet(&mut node);

@@ -16,120 +16,132 @@ use ringmain_wire::native::transactions::{
 };
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
+use super::decode;
+use super::permissions::may;
+use super::permissions::may_ask_group;
+use super::permissions::refuse_permission;
+use super::permissions::refuse_records;
+use super::refuse;
 use super::{Form, groups};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
+use crate::hot::host::push_back;
 use crate::transactions::{Errand, OffsetsToCommit, Reach};
 
-impl ShardHost {
-    pub(super) fn native_init_transactions(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(InitTransactionsRequest { id, timeout_ms }) = self.decode(from, frame) else {
-            return Flow::Next;
-        };
-        self.native_wish(from, frame, &id, Wish::Init { timeout_ms, held: None })
-    }
+pub(super) fn native_init_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(InitTransactionsRequest { id, timeout_ms }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    native_wish(host, from, frame, &id, Wish::Init { timeout_ms, held: None })
+}
 
-    pub(super) fn native_end_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(EndTransactionRequest { id, holder, commits }) = self.decode(from, frame) else {
-            return Flow::Next;
-        };
-        self.native_wish(from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
-    }
+pub(super) fn native_end_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(EndTransactionRequest { id, holder, commits }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    native_wish(host, from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
+}
 
-    pub(super) fn native_abort_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(AbortTransactionRequest { id }) = self.decode(from, frame) else { return Flow::Next };
-        let wish = match AbortTarget::decode(frame.payload) {
-            Some(target) => Wish::AbortOnly(target),
-            None if frame.payload.is_empty() => Wish::Abort,
-            None => {
-                let problem = "the payload of an abort is a producer id, an epoch and a start time";
-                self.refuse(
-                    from,
-                    frame.header.api,
-                    frame.header.correlation,
-                    ErrorCode::MalformedRequest,
-                    problem,
-                );
-                return Flow::Next;
-            }
-        };
-        self.native_wish(from, frame, &id, wish)
-    }
-
-    pub(super) fn native_list_transactions(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(ListTransactionsRequest { id, only_open }) = self.decode(from, frame) else {
-            return Flow::Next;
-        };
-        match id {
-            Some(id) => self.native_wish(from, frame, &id, Wish::Describe),
-            None => self.ask_transactions(
+pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(AbortTransactionRequest { id }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let wish = match AbortTarget::decode(frame.payload) {
+        Some(target) => Wish::AbortOnly(target),
+        None if frame.payload.is_empty() => Wish::Abort,
+        None => {
+            let problem = "the payload of an abort is a producer id, an epoch and a start time";
+            refuse(
+                &mut host.clients,
                 from,
-                Form::of(frame).into(),
-                self.address_all(Reach::Cluster, only_open),
-                None,
-            ),
+                frame.header.api,
+                frame.header.correlation,
+                ErrorCode::MalformedRequest,
+                problem,
+            );
+            return Flow::Next;
         }
-    }
+    };
+    native_wish(host, from, frame, &id, wish)
+}
 
-    fn native_wish(&mut self, from: &Requester, frame: &Frame<'_>, id: &str, wish: Wish) -> Flow {
-        let operation = if wish == Wish::Describe { Operation::Describe } else { Operation::Write };
-        if !self.may(from, frame, operation, Resource::transactional_id(id)) {
-            return Flow::Next;
-        }
-        let question = self.address(Reach::Cluster, id, wish);
-        self.ask_transactions(from, Form::of(frame).into(), vec![question], None)
-    }
-
-    pub(super) fn native_produce_in_transaction(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-    ) -> Flow {
-        let Some(ProduceInTransactionRequest { id, partition }) = self.decode(from, frame) else {
-            return Flow::Next;
-        };
-        if !self.may(from, frame, Operation::Write, Resource::transactional_id(&id)) {
-            return Flow::Next;
-        }
-        let question =
-            match self.refuse_records(from, &Api::ProduceInTransaction, Operation::Write, partition) {
-                None => Errand::append(partition, id, frame.payload),
-                Some(error) if error.reason == Reason::NotPermitted => {
-                    self.refuse_permission(from, frame, &error.message.unwrap_or_default());
-                    return Flow::Next;
-                }
-                Some(error) => {
-                    Err(if error.reason.may_pass() { Code::NotLeader } else { Code::UnknownPartition }.into())
-                }
-            };
-        if question.is_ok() {
-            self.push_back(now, from.connection, partition, frame.payload.len());
-        }
-        self.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
-        self.ask_transactions(from, Form::of(frame).into(), vec![question], None)
-    }
-
-    pub(super) fn native_commit_in_transaction(&mut self, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(CommitInTransactionRequest { id, holder, commit }) = self.decode(from, frame) else {
-            return Flow::Next;
-        };
-        let original = self.cluster.is_some().then(|| commit.clone());
-        let commit = groups::commit(commit);
-        if !self.may(from, frame, Operation::Write, Resource::transactional_id(&id))
-            || !self.may_ask_group(from, frame, &Request::Commit(commit.clone()))
-        {
-            return Flow::Next;
-        }
-        let question = self.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
-        self.ask_transactions(
+pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(ListTransactionsRequest { id, only_open }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    match id {
+        Some(id) => native_wish(host, from, frame, &id, Wish::Describe),
+        None => host.ask_transactions(
             from,
             Form::of(frame).into(),
-            vec![question],
-            Some(OffsetsToCommit { holder, commit, original }),
-        )
+            host.state.address_all(Reach::Cluster, only_open),
+            None,
+        ),
     }
+}
+
+fn native_wish(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, id: &str, wish: Wish) -> Flow {
+    let operation = if wish == Wish::Describe { Operation::Describe } else { Operation::Write };
+    if !may(host, from, frame, operation, Resource::transactional_id(id)) {
+        return Flow::Next;
+    }
+    let question = host.address(Reach::Cluster, id, wish);
+    host.ask_transactions(from, Form::of(frame).into(), vec![question], None)
+}
+
+pub(super) fn native_produce_in_transaction(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let Some(ProduceInTransactionRequest { id, partition }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may(host, from, frame, Operation::Write, Resource::transactional_id(&id)) {
+        return Flow::Next;
+    }
+    let question = match refuse_records(host, from, &Api::ProduceInTransaction, Operation::Write, partition) {
+        None => Errand::append(partition, id, frame.payload),
+        Some(error) if error.reason == Reason::NotPermitted => {
+            refuse_permission(&mut host.clients, from, frame, &error.message.unwrap_or_default());
+            return Flow::Next;
+        }
+        Some(error) => {
+            Err(if error.reason.may_pass() { Code::NotLeader } else { Code::UnknownPartition }.into())
+        }
+    };
+    if question.is_ok() {
+        push_back(host, now, from.connection, partition, frame.payload.len());
+    }
+    host.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
+    host.ask_transactions(from, Form::of(frame).into(), vec![question], None)
+}
+
+pub(super) fn native_commit_in_transaction(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let Some(CommitInTransactionRequest { id, holder, commit }) = decode(&mut host.clients, from, frame)
+    else {
+        return Flow::Next;
+    };
+    let original = host.state.cluster.is_some().then(|| commit.clone());
+    let commit = groups::commit(commit);
+    if !may(host, from, frame, Operation::Write, Resource::transactional_id(&id))
+        || !may_ask_group(host, from, frame, &Request::Commit(commit.clone()))
+    {
+        return Flow::Next;
+    }
+    let question = host.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
+    host.ask_transactions(
+        from,
+        Form::of(frame).into(),
+        vec![question],
+        Some(OffsetsToCommit { holder, commit, original }),
+    )
 }
 
 impl Form {

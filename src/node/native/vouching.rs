@@ -16,7 +16,10 @@ use ringmain_wire::native::vouching::{
 };
 
 use super::Form;
+use super::decode;
 use super::login::told;
+use super::refuse;
+use super::reply;
 use crate::host::ShardHost;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
@@ -26,99 +29,112 @@ use crate::host::requester::Requester;
 /// What anybody else is told.
 const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node speaks for others";
 
-impl ShardHost {
-    pub(super) fn native_vouch(&mut self, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
-        let Some(VouchRequest { secret, caller }) = self.decode(from, frame) else { return Flow::Next };
-        let stamp =
-            self.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
-        let vouched = if let Some(stamp) = stamp {
-            match caller {
-                None => Ok((None, None, None)),
-                Some(VouchedCaller { address, user, has_certificate }) => {
-                    let user: Option<Arc<str>> = user.map(Arc::from);
-                    // A certificate needs no record here to say who its holder is.
-                    let logged_in = user.clone().filter(|_| !has_certificate);
-                    let session = logged_in.map(|user| Session::new(user, Way::Plain, now, None));
-                    let is_known = user.is_some() && has_certificate;
-                    let known =
-                        if is_known { Ok(()) } else { self.check_vouched_user(user.as_deref(), stamp) };
-                    known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
-                }
-            }
-        } else {
-            Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
-        };
-        match vouched {
-            Ok((address, user, session)) => {
-                let connection = self.connections.entry(from.connection);
-                connection.and_modify(|connection| connection.vouch(address, user, session));
-                self.login_desk.seating.handle_vouched(from.connection);
-                self.reply(from, frame, &())
-            }
-            Err((code, problem)) => {
-                self.refuse(from, frame.header.api, frame.header.correlation, code, problem);
-                self.connections.entry(from.connection).and_modify(Connection::close);
-                Flow::Next
+pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
+    let Some(VouchRequest { secret, caller }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let stamp =
+        host.access.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
+    let vouched = if let Some(stamp) = stamp {
+        match caller {
+            None => Ok((None, None, None)),
+            Some(VouchedCaller { address, user, has_certificate }) => {
+                let user: Option<Arc<str>> = user.map(Arc::from);
+                // A certificate needs no record here to say who its holder is.
+                let logged_in = user.clone().filter(|_| !has_certificate);
+                let session = logged_in.map(|user| Session::new(user, Way::Plain, now, None));
+                let is_known = user.is_some() && has_certificate;
+                let known = if is_known { Ok(()) } else { check_vouched_user(host, user.as_deref(), stamp) };
+                known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
             }
         }
+    } else {
+        Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
+    };
+    match vouched {
+        Ok((address, user, session)) => {
+            let connection = host.clients.connections.entry(from.connection);
+            connection.and_modify(|connection| connection.vouch(address, user, session));
+            host.access.login_desk.seating.handle_vouched(from.connection);
+            reply(&mut host.clients, from, frame, &())
+        }
+        Err((code, problem)) => {
+            refuse(&mut host.clients, from, frame.header.api, frame.header.correlation, code, problem);
+            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+            Flow::Next
+        }
     }
+}
 
-    /// Whether a caller is served who was this user when the gateway looked last. `stamp` stands for the password that it has shown.
-    fn check_vouched_user(&self, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
-        let is_served = match user {
-            Some(name) => self.login_stamp(name).is_some_and(|current| current.0 == stamp),
-            None => self.login_desk.logins.demand != Demand::Required,
-        };
-        match is_served {
-            true => Ok(()),
-            false if self.may_lack_topics() => Err(Refusal::NotNow),
-            false => Err(Refusal::WrongProof),
-        }
+/// Whether a caller is served who was this user when the gateway looked last. `stamp` stands for the password that it has shown.
+fn check_vouched_user(host: &ShardHost, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
+    let is_served = match user {
+        Some(name) => login_stamp(host, name).is_some_and(|current| current.0 == stamp),
+        None => host.access.login_desk.logins.demand != Demand::Required,
+    };
+    match is_served {
+        true => Ok(()),
+        false if host.state.may_lack_topics() => Err(Refusal::NotNow),
+        false => Err(Refusal::WrongProof),
     }
+}
 
-    pub(super) fn native_check_password(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        frame: &Frame<'_>,
-        effects: &mut Effects<Mail>,
-    ) -> Flow {
-        let header = frame.header;
-        if !from.is_node_itself {
-            self.refuse(from, header.api, header.correlation, ErrorCode::Unsupported, NOT_FOR_CLIENTS);
-            return Flow::Next;
-        }
-        let Some(CheckPasswordRequest { address, user, password, stamp }) = self.decode(from, frame) else {
-            return Flow::Next;
-        };
-        if stamp.is_some() && stamp == self.login_stamp(&user) {
-            return self.reply(from, frame, &CheckPasswordResponse { stamp: stamp.unwrap_or_default() });
-        }
-        let caller = from.clone().asking_for(address_of(address));
-        let checked = match str::from_utf8(&password.0) {
-            // He has logged in long ago, and the user has changed since.
-            Ok("") if stamp.is_some() && self.may_lack_topics() => Err(Refusal::NotNow),
-            Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
-            Ok(password) => {
-                let form = Form::of(frame).into();
-                self.check_callers_password(now, caller, form, (&user, password), effects)
-            }
-            Err(_) => Err(Refusal::Malformed),
-        };
-        if let Err(refusal) = checked {
-            let (code, problem) = told(refusal);
-            self.refuse(from, header.api, header.correlation, code, problem);
-        }
-        Flow::Next
+pub(super) fn native_check_password(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let header = frame.header;
+    if !from.is_node_itself {
+        refuse(
+            &mut host.clients,
+            from,
+            header.api,
+            header.correlation,
+            ErrorCode::Unsupported,
+            NOT_FOR_CLIENTS,
+        );
+        return Flow::Next;
     }
+    let Some(CheckPasswordRequest { address, user, password, stamp }) =
+        decode(&mut host.clients, from, frame)
+    else {
+        return Flow::Next;
+    };
+    if stamp.is_some() && stamp == login_stamp(host, &user) {
+        return reply(
+            &mut host.clients,
+            from,
+            frame,
+            &CheckPasswordResponse { stamp: stamp.unwrap_or_default() },
+        );
+    }
+    let caller = from.clone().asking_for(address_of(address));
+    let checked = match str::from_utf8(&password.0) {
+        // He has logged in long ago, and the user has changed since.
+        Ok("") if stamp.is_some() && host.state.may_lack_topics() => Err(Refusal::NotNow),
+        Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
+        Ok(password) => {
+            let form = Form::of(frame).into();
+            host.check_callers_password(now, caller, form, (&user, password), effects)
+        }
+        Err(_) => Err(Refusal::Malformed),
+    };
+    if let Err(refusal) = checked {
+        let (code, problem) = told(refusal);
+        refuse(&mut host.clients, from, header.api, header.correlation, code, problem);
+    }
+    Flow::Next
+}
 
-    /// Stands for all ways in which a user can log in now; none where there is no such user.
-    pub(crate) fn login_stamp(&self, name: &str) -> Option<Hidden> {
-        let user = self.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
-        let keys = user.logins.values().map(|kept| kept.keys().0);
-        let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
-        Some(Hidden(self.login_desk.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
-    }
+/// Stands for all ways in which a user can log in now; none where there is no such user.
+pub(crate) fn login_stamp(host: &ShardHost, name: &str) -> Option<Hidden> {
+    let user = host.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
+    let keys = user.logins.values().map(|kept| kept.keys().0);
+    let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
+    Some(Hidden(host.access.login_desk.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
 }
 
 impl Form {
@@ -188,7 +204,7 @@ mod tests {
     ) -> Result<ConnectionId, ErrorCode> {
         let connection = node.greet(0);
         node.take_sent(connection);
-        let stamp = caller.flatten().and_then(|user| node.shard(0).login_stamp(user)).unwrap_or_default();
+        let stamp = caller.flatten().and_then(|user| login_stamp(node.shard(0), user)).unwrap_or_default();
         let has_certificate = caller.flatten().is_some_and(|user| user.starts_with("CN="));
         let caller = caller.map(|user| VouchedCaller {
             address: THERE,
@@ -203,7 +219,7 @@ mod tests {
     fn who_is_vouched_for_is_served_as_that_user_and_from_there() {
         let mut node = node();
         let connection = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
-        let client = node.shard(0).connections[&connection].client().clone();
+        let client = node.shard(0).clients.connections[&connection].client().clone();
         assert_eq!(client.user.as_deref(), Some("ann"));
         assert_eq!(client.address(), Some("10.1.2.3".parse().unwrap()));
         assert!(!client.is_node_itself);
@@ -250,7 +266,7 @@ mod tests {
     fn who_has_a_certificate_needs_no_record() {
         let mut node = node();
         let connection = vouch(&mut node, SECRET, Some(Some("CN=eve"))).unwrap();
-        assert_eq!(node.shard(0).connections[&connection].client().user.as_deref(), Some("CN=eve"));
+        assert_eq!(node.shard(0).clients.connections[&connection].client().user.as_deref(), Some("CN=eve"));
         let change =
             Change::SetUser { name: "CN=eve".to_owned(), user: User::default(), secret: Secret(vec![7; 32]) };
         node.apply(&change);
@@ -272,9 +288,9 @@ mod tests {
         for password in ["pen", "", "pen\0cil"] {
             assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check(password)), wrong, "{password:?}");
         }
-        assert_eq!(node.shard(0).login_desk.failed(), 3);
+        assert_eq!(node.shard(0).access.login_desk.failed(), 3);
         assert!(!node.is_closed(of_node), "others ask there, too");
-        let stamp = node.shard(0).login_stamp("ann");
+        let stamp = login_stamp(node.shard(0), "ann");
         let known = CheckPasswordRequest { stamp, ..check("") };
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
         let of_ann = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
@@ -283,6 +299,6 @@ mod tests {
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"other".to_vec(), 4_096).unwrap();
         set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), wrong, "somebody has set one anew");
-        assert_eq!(node.shard(0).login_desk.failed(), 3, "that is no guess");
+        assert_eq!(node.shard(0).access.login_desk.failed(), 3, "that is no guess");
     }
 }

@@ -23,6 +23,7 @@ use crate::groups::Original;
 use crate::groups::audit::describe_commit;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
+use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::reply::{Form, Reply};
@@ -77,22 +78,18 @@ impl Errand {
 }
 
 impl ShardHost {
-    /// The partition whose leader coordinates a transactional id, once there is one.
-    pub(crate) fn coordinating(&self, id: &str) -> Option<PartitionId> {
-        let topic = self.catalog.by_name(TRANSACTIONS_TOPIC)?;
-        Some(PartitionId::new(topic.id, PartitionIndex(partition_of(id, topic.partitions))))
-    }
-
     /// A wish, for the coordinator of its id.
     pub(crate) fn address(&mut self, reach: Reach, id: &str, wish: Wish) -> Addressed {
         check_id(id)?;
-        let Some(partition) = self.coordinating(id) else {
+        let Some(partition) = self.state.coordinating(id) else {
             return Err(match wish {
                 Wish::Init { .. } => self.want_transactions_topic(),
                 // The topic may be so new that this node has not heard of it.
-                Wish::Enrol { .. } | Wish::End { .. } if self.cluster.is_some() => Code::NotLeader.into(),
+                Wish::Enrol { .. } | Wish::End { .. } if self.state.cluster.is_some() => {
+                    Code::NotLeader.into()
+                }
                 Wish::Enrol { .. } | Wish::End { .. } => Code::UnknownProducer.into(),
-                Wish::Abort | Wish::AbortOnly(_) | Wish::Describe if self.may_lack_topics() => {
+                Wish::Abort | Wish::AbortOnly(_) | Wish::Describe if self.state.may_lack_topics() => {
                     Code::NotLeader.into()
                 }
                 Wish::Abort | Wish::AbortOnly(_) | Wish::Describe => Code::UnknownId.into(),
@@ -109,27 +106,13 @@ impl ShardHost {
         group: &str,
         only_checks: bool,
     ) -> Addressed {
-        let Some(topic) = self.catalog.by_name(OFFSETS_TOPIC) else {
+        let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
             self.groups.want_topic();
             return Err(Code::Loading.into());
         };
         let partitions = vec![PartitionIndex(groups::partition_of(group, topic.partitions))];
         let topics = vec![TransactionTopic { name: topic.name.clone(), id: topic.id, partitions }];
         self.address(reach, id, Wish::Enrol { holder, topics, only_checks })
-    }
-
-    /// The question for its ids, for each coordinator.
-    pub(crate) fn address_all(&self, reach: Reach, only_open: bool) -> Vec<Addressed> {
-        let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
-            return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();
-        };
-        let errand = |partition| Errand {
-            partition,
-            reach,
-            question: Question::List { only_open },
-            batch: Bytes::new(),
-        };
-        topic.partition_ids().map(errand).map(Ok).collect()
     }
 
     /// Asks for a client of this shard, which is answered when all are. With `then` there is one question, whether the group belongs to the
@@ -141,7 +124,7 @@ impl ShardHost {
         questions: Vec<Addressed>,
         then: Option<OffsetsToCommit>,
     ) -> Flow {
-        let Some(connection) = self.connections.get_mut(&from.connection) else { return Flow::Next };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let (reply, missing) = (Reply { key: connection.reserve_answer(), form }, questions.len());
         if questions.iter().flatten().any(|errand| matches!(errand.question, Question::List { .. })) {
             // A list is held whole until it is answered: one for each connection.
@@ -152,7 +135,7 @@ impl ShardHost {
             return Flow::Next;
         }
         let change = |question: &Addressed| {
-            PendingChange::begin(self, from, || audit::describe(&self.catalog, question.as_ref().ok()?))
+            PendingChange::begin(self, from, || audit::describe(&self.state.catalog, question.as_ref().ok()?))
         };
         let with_change = |offsets: OffsetsToCommit| {
             let change = PendingChange::begin(self, from, || describe_commit(&offsets.commit));
@@ -185,7 +168,7 @@ impl ShardHost {
         let Some(Waiting::Transactions(asking)) = self.requests.get_mut(number) else {
             unreachable!("a question about a transaction was answered twice");
         };
-        self.audit.finish(core::mem::take(&mut asking.changes[place]), audit::outcome(&answer));
+        self.access.audit.finish(core::mem::take(&mut asking.changes[place]), audit::outcome(&answer));
         asking.answers[place] = answer;
         asking.missing -= 1;
         if asking.missing == 0
@@ -198,7 +181,7 @@ impl ShardHost {
                 }
                 (then, _) => {
                     if let Some(offsets) = then {
-                        self.audit.finish(offsets.1, Outcome::Rejected);
+                        self.access.audit.finish(offsets.1, Outcome::Rejected);
                     }
                     self.answer_transactions(reply, answers);
                 }
@@ -225,5 +208,27 @@ impl ShardHost {
         };
         let request = groups::Request::CommitInTransaction(groups::Enrolment { holder, enrolled }, commit);
         self.ask_group_for(now, reply, request, original, change, effects);
+    }
+}
+
+impl ShardState {
+    /// The partition whose leader coordinates a transactional id, once there is one.
+    pub(crate) fn coordinating(&self, id: &str) -> Option<PartitionId> {
+        let topic = self.catalog.by_name(TRANSACTIONS_TOPIC)?;
+        Some(PartitionId::new(topic.id, PartitionIndex(partition_of(id, topic.partitions))))
+    }
+
+    /// The question for its ids, for each coordinator.
+    pub(crate) fn address_all(&self, reach: Reach, only_open: bool) -> Vec<Addressed> {
+        let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
+            return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();
+        };
+        let errand = |partition| Errand {
+            partition,
+            reach,
+            question: Question::List { only_open },
+            batch: Bytes::new(),
+        };
+        topic.partition_ids().map(errand).map(Ok).collect()
     }
 }

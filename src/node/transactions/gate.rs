@@ -20,6 +20,7 @@ use super::{Origin, Reach, Task};
 use crate::data::produce::{Begun, is_too_large};
 use crate::data::{Acks, Order, PartError, Within};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
 /// Batches that wait in front of the partitions of one shard, in bytes. Beyond that their producers are told to send them again.
@@ -85,8 +86,9 @@ impl ShardHost {
         self.adjust_first([partition]);
         let holder = Incarnation { producer: header.producer, epoch: header.producer_epoch };
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));
-        let topic = self.catalog.topic_of(partition).filter(|topic| !topic.is_internal());
-        let Some(topic) = topic.filter(|_| !is_first || self.needs_enrolment(partition, &header)) else {
+        let topic = self.state.catalog.topic_of(partition).filter(|topic| !topic.is_internal());
+        let Some(topic) = topic.filter(|_| !is_first || self.state.needs_enrolment(partition, &header))
+        else {
             return self.produce_in_transaction(
                 now,
                 partition,
@@ -95,10 +97,10 @@ impl ShardHost {
                 ticket,
             );
         };
-        let log_start = self.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
+        let log_start = self.state.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
         let bytes = batch.len() + if is_first { QUESTION_BYTES + 2 * sender.id.len() } else { 0 };
         if self.transactions.gates.bytes + bytes > HELD_BYTES_MAX {
-            self.refusals.note_at_partition(now.mono, partition, batch);
+            self.data.refusals.note_at_partition(now.mono, partition, batch);
             return Begun { result: Some(Err(Reason::OverBudget.into())), append_time: None, log_start };
         }
         if is_first {
@@ -130,14 +132,6 @@ impl ShardHost {
         Begun { result: None, append_time: None, log_start }
     }
 
-    /// Whether a batch would be appended here, but for its coordinator's word.
-    fn needs_enrolment(&self, partition: PartitionId, header: &BatchHeader) -> bool {
-        self.store.partition(partition).is_some_and(|log| {
-            log.transactions().check(header, None) == Err(Reason::NotEnrolled)
-                && matches!(log.admit(header, Newcomers::Anywhere), Admission::Append { .. })
-        })
-    }
-
     /// The coordinator has answered, or could not be asked.
     pub(super) fn open_gate(&mut self, now: Now, key: GateKey, answer: &Answer, effects: &mut Effects<Mail>) {
         let (partition, _) = key;
@@ -152,11 +146,21 @@ impl ShardHost {
                 begun.append_time.into_iter().for_each(|time| self.note_append_time(ticket, time));
                 begun.result
             } else {
-                self.refusals.note_at_partition(now.mono, partition, &batch);
+                self.data.refusals.note_at_partition(now.mono, partition, &batch);
                 Some(Err(refusal(answer, can_abort)))
             };
             result.into_iter().for_each(|result| self.complete(now.mono, ticket, result, effects));
         }
+    }
+}
+
+impl ShardState {
+    /// Whether a batch would be appended here, but for its coordinator's word.
+    fn needs_enrolment(&self, partition: PartitionId, header: &BatchHeader) -> bool {
+        self.store.partition(partition).is_some_and(|log| {
+            log.transactions().check(header, None) == Err(Reason::NotEnrolled)
+                && matches!(log.admit(header, Newcomers::Anywhere), Admission::Append { .. })
+        })
     }
 }
 

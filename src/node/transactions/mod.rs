@@ -103,7 +103,7 @@ enum Task {
 
 /// The transactions' side of one shard.
 #[derive(Debug)]
-pub struct Transactions {
+pub(crate) struct Transactions {
     tasks: VecDeque<Task>,
     /// Who waits for a coordinator of this shard, of transactions or of groups, or for another shard.
     origins: BTreeMap<u64, Origin>,
@@ -119,7 +119,7 @@ pub struct Transactions {
     topic: TopicCreation,
     is_closing: bool,
     /// The longest timeout that the coordinators of this shard grant.
-    pub timeout_max: Duration,
+    pub(crate) timeout_max: Duration,
 }
 
 impl Transactions {

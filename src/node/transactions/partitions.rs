@@ -16,6 +16,7 @@ use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Qu
 use super::{InStore, Origin, Reach, SeatId, Sender, Task};
 use crate::data::{Acks, Order, PartError};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::RequestNumber;
 use crate::host::requests::{Waiting, ticket};
 
@@ -27,19 +28,19 @@ impl ShardHost {
     pub(super) fn deliver_marker(&mut self, now: Mono, seat: SeatId, delivery: Delivery) {
         let Delivery { partition, marker, since, .. } = delivery;
         let origin = Origin::Coordinator(seat, Box::new(delivery));
-        if self.catalog.topic_of(partition).is_some() {
+        if self.state.catalog.topic_of(partition).is_some() {
             return self.transactions.ask(origin, partition, Reach::Cluster, Question::Mark(marker));
         }
-        let is_gone = self.cluster.is_none()
-            || self.catalog.was_deleted(partition.topic)
-            || now >= since + METADATA_COMES_WITHIN && !self.may_lack_topics();
+        let is_gone = self.state.cluster.is_none()
+            || self.state.catalog.was_deleted(partition.topic)
+            || now >= since + METADATA_COMES_WITHIN && !self.state.may_lack_topics();
         self.transactions.answer(origin, if is_gone { Answer::Marked } else { Code::NotLeader.into() });
     }
 
     /// Ends a transaction in a partition that is led here.
     pub(super) fn write_marker(&mut self, now: Now, origin: Origin, partition: PartitionId, marker: Marker) {
         let number = self.requests.next_number();
-        match self.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
+        match self.state.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
             Ok(Marked::Waiting) => drop(
                 self.requests.insert(Waiting::ForTransaction(InStore::Marker(origin, partition, marker))),
             ),
@@ -52,15 +53,11 @@ impl ShardHost {
 
     /// A marker is committed. It is confirmed only when offsets that it commits are given out.
     fn handle_marked(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
-        if self.keeps_groups(partition) {
+        if self.state.keeps_groups(partition) {
             self.transactions.tasks.push_back(Task::TellGroups(origin, partition.index, marker));
         } else {
             self.transactions.answer(origin, Answer::Marked);
         }
-    }
-
-    fn keeps_groups(&self, partition: PartitionId) -> bool {
-        self.catalog.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.id == partition.topic)
     }
 
     /// Appends a batch of a native client's transaction to a partition that is led here.
@@ -102,7 +99,7 @@ impl ShardHost {
                 self.transactions.answer(origin, Answer::Appended(appended.base_offset));
             }
             (InStore::Marker(origin, partition, marker), Err(error)) => {
-                if self.keeps_groups(partition) {
+                if self.state.keeps_groups(partition) {
                     self.groups.note_missed(partition.index, &marker);
                 }
                 self.transactions.answer(origin, refusal(error));
@@ -121,6 +118,12 @@ impl ShardHost {
         if let Some(Waiting::ForTransaction(InStore::Read(seat))) = self.requests.remove(number) {
             self.transactions.tasks.push_back(Task::Read(seat, found));
         }
+    }
+}
+
+impl ShardState {
+    fn keeps_groups(&self, partition: PartitionId) -> bool {
+        self.catalog.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.id == partition.topic)
     }
 }
 

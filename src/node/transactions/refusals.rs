@@ -68,15 +68,18 @@ impl ShardHost {
     }
 
     fn hold_refusal(&mut self, now: Mono, id: PartitionId, refusal: Refusal) -> Option<Released<Refusal>> {
-        self.transactions.refusals.hold(now, self.cluster.as_mut(), &self.store, id, refusal)
+        self.transactions.refusals.hold(now, self.state.cluster.as_mut(), &self.state.store, id, refusal)
     }
 
     /// Tells those that have waited enough.
     pub(super) fn poll_transaction_refusals(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let is_closing = self.transactions.is_closing;
-        for Released { answer, holds } in
-            self.transactions.refusals.release(now, self.cluster.as_ref(), &self.store, is_closing)
-        {
+        for Released { answer, holds } in self.transactions.refusals.release(
+            now,
+            self.state.cluster.as_ref(),
+            &self.state.store,
+            is_closing,
+        ) {
             match answer {
                 Refusal::OfWish(number, answer) => {
                     self.transactions

@@ -44,13 +44,13 @@ impl ShardHost {
         if self.transactions.is_closing {
             return self.transactions.answer(origin, Code::NotLeader);
         }
-        let (partition, owner) = (errand.partition, self.owner(errand.partition));
-        if owner != self.identity.shard {
+        let (partition, owner) = (errand.partition, self.state.owner(errand.partition));
+        if owner != self.state.identity.shard {
             let number = self.transactions.wait(origin);
             return self.transactions.post.push(owner, TransactionPost::Ask(number, errand));
         }
         self.adjust_first([partition]);
-        match (self.led_elsewhere(partition), errand.reach) {
+        match (self.state.led_elsewhere(partition), errand.reach) {
             (Ok(None), _) => match errand.question {
                 Question::About(id, wish) => {
                     self.ask_transaction_seat(now, origin, partition, (&id, wish), effects);
@@ -69,7 +69,7 @@ impl ShardHost {
     }
 
     fn send_errand(&mut self, now: Now, origin: Origin, peer: Peer, errand: Errand) {
-        let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
+        let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
             return self.transactions.answer(origin, Code::NotLeader);
         };
         let (request, Errand { partition, question, batch, .. }) = (cluster.remote.next_number(), errand);
@@ -115,7 +115,7 @@ impl ShardHost {
                 self.transactions.post.push(shard, TransactionPost::Answer(number, answer));
             }
             Origin::Peer(peer, request) => {
-                let Some(links) = &mut self.links else { return };
+                let Some(links) = &mut self.state.links else { return };
                 let frame =
                     |answer| encode(Kind::TransactionAnswered, &TransactionAnswered { request, answer }, []);
                 if links.send(peer, frame(answer)).is_err() {
@@ -156,7 +156,7 @@ impl ShardHost {
     pub(crate) fn handle_transaction_answered(&mut self, frame: &PeerFrame<'_>) {
         let Ok(TransactionAnswered { request, answer }) = frame::decode(frame.body) else { return };
         let is_such = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
-        let asked = self.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_such));
+        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_such));
         if let Some(RemoteRequest::Transaction(origin)) = asked {
             self.transactions.answer(origin, answer);
         }

@@ -118,16 +118,21 @@ impl ShardHost {
         if !core::mem::take(&mut self.transactions.has_moved) {
             return;
         }
-        let topic = self.catalog.by_name(TRANSACTIONS_TOPIC).filter(|_| !self.transactions.is_closing);
+        let topic = self.state.catalog.by_name(TRANSACTIONS_TOPIC).filter(|_| !self.transactions.is_closing);
         let all = topic.into_iter().flat_map(|topic| topic.partition_ids());
-        let owned: Vec<PartitionId> = all.filter(|&id| self.owner(id) == self.identity.shard).collect();
+        let owned: Vec<PartitionId> =
+            all.filter(|&id| self.state.owner(id) == self.state.identity.shard).collect();
         self.adjust_first(owned.iter().copied());
         let mut before = core::mem::take(&mut self.transactions.seats);
         for partition in owned {
-            let led = self.store.partition(partition).filter(|_| self.led_elsewhere(partition) == Ok(None));
+            let led = self
+                .state
+                .store
+                .partition(partition)
+                .filter(|_| self.state.led_elsewhere(partition) == Ok(None));
             let Some(log) = led else { continue };
             let (epoch, phase) = (
-                self.leader(partition).1,
+                self.state.leader(partition).1,
                 Phase::Loading { next: log.log_start(), end: log.end(), due: Some(Mono(0)) },
             );
             let is_same = |seat: &Seat| (seat.id.partition, seat.epoch) == (partition, epoch);
@@ -156,8 +161,9 @@ impl ShardHost {
             self.transactions.seats.get(&partition.index).filter(|seat| seat.id.partition == partition);
         let id = seat.ok_or(Code::NotLeader)?.id;
         // Another node may lead by now: a producer that is refused for good would give up.
-        let reads_late = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
-        if reads_late || self.store.partition(partition).is_none_or(|log| !log.is_leading()) {
+        let reads_late =
+            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
+        if reads_late || self.state.store.partition(partition).is_none_or(|log| !log.is_leading()) {
             return Err(Code::NotLeader);
         }
         // An empty partition is read at once.
@@ -218,7 +224,7 @@ impl ShardHost {
         while let Some(Append { number: append, batch }) = coordinator.poll_append() {
             let header = BatchHeader::parse(&batch).expect("a coordinator's own batch parses");
             let number = self.requests.insert(Waiting::ForTransaction(InStore::Append(id, append)));
-            if self.store.produce(id.partition, &header, &batch, None, Some(ticket(number, 0)))
+            if self.state.store.produce(id.partition, &header, &batch, None, Some(ticket(number, 0)))
                 != ProduceOutcome::Waiting
             {
                 self.requests.remove(number);
@@ -243,7 +249,7 @@ impl ShardHost {
     ) -> bool {
         let Some(seat) = self.transactions.seat(id) else { return false };
         let Phase::Loading { next, end, due: due @ Some(_) } = &mut seat.phase else { return false };
-        let Some(log) = self.store.partition(id.partition).filter(|log| !log.is_damaged()) else {
+        let Some(log) = self.state.store.partition(id.partition).filter(|log| !log.is_damaged()) else {
             seat.fail(&Reason::PartitionDamaged);
             return false;
         };
@@ -260,13 +266,17 @@ impl ShardHost {
             return false;
         }
         let mut batches = Vec::new();
-        let found = match self.store.read(id.partition, from, CHUNK_BYTES, true, &mut batches) {
+        let found = match self.state.store.read(id.partition, from, CHUNK_BYTES, true, &mut batches) {
             Ok(Read::Given(_)) => Ok(Found::Batches(batches.concat().into())),
             Ok(Read::InSegment) => {
                 let number = self.requests.insert(Waiting::ForTransaction(InStore::Read(id)));
-                let Err(reason) =
-                    self.store.read_segment(ticket(number, 0), id.partition, from, CHUNK_BYTES, effects)
-                else {
+                let Err(reason) = self.state.store.read_segment(
+                    ticket(number, 0),
+                    id.partition,
+                    from,
+                    CHUNK_BYTES,
+                    effects,
+                ) else {
                     *due = None;
                     return true;
                 };

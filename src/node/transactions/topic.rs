@@ -13,6 +13,7 @@ use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionAnswer as Answer;
 
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::peers::Asking;
 use crate::host::requests::Waiting;
@@ -36,14 +37,9 @@ pub(super) struct TopicCreation {
 }
 
 impl ShardHost {
-    /// Whether all nodes have transactions.
-    pub(crate) fn has_transactions(&self) -> bool {
-        self.metadata_level() >= Level::TRANSACTIONS
-    }
-
     /// A producer needs the topic, which is not there. Gives what it is told meanwhile.
     pub(crate) fn want_transactions_topic(&mut self) -> Answer {
-        if self.has_transactions() {
+        if self.state.has_transactions() {
             self.transactions.topic.is_wanted = true;
             return Code::Loading.into();
         }
@@ -65,7 +61,7 @@ impl ShardHost {
         if !core::mem::take(&mut creation.is_wanted) || creation.is_asked || self.transactions.is_closing {
             return;
         }
-        if self.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request) {
+        if self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request) {
             creation.is_asked = true;
             let number = self.requests.insert(Waiting::TransactionsTopic);
             self.send_command(number, Command::Create(transactions_topic()), effects);
@@ -76,8 +72,15 @@ impl ShardHost {
     pub(crate) fn handle_transactions_topic(&mut self, decision: Decision) {
         self.transactions.topic.is_asked = false;
         // Another shard or node may have asked for it at the same time.
-        let is_missing = self.catalog.by_name(TRANSACTIONS_TOPIC).is_none();
+        let is_missing = self.state.catalog.by_name(TRANSACTIONS_TOPIC).is_none();
         self.transactions.topic.untold = decision.err().filter(|_| is_missing).map(|refusal| refusal.message);
+    }
+}
+
+impl ShardState {
+    /// Whether all nodes have transactions.
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.metadata_level() >= Level::TRANSACTIONS
     }
 }
 

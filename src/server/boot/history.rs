@@ -22,7 +22,7 @@ use super::Booted;
 use super::directory::{Directory, ReadDirectory};
 
 /// The file in the data directory.
-const STARTS: &str = "starts";
+pub(super) const STARTS: &str = "starts";
 /// How many starts are remembered.
 const SLOTS: u32 = 256;
 const HEADER_BYTES: usize = 18;

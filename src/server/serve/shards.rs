@@ -235,7 +235,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         }
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
-        host.transactions.timeout_max = transaction_timeout_max;
+        host.set_transaction_timeout_max(transaction_timeout_max);
         Ok(among.link(host, links, history))
     };
     match encryption {

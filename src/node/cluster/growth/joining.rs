@@ -15,6 +15,7 @@ use tracing::{error, info, warn};
 
 use super::GrowthPost;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 use crate::peer::{Applicant, Links, copy_of, ip_of};
@@ -50,15 +51,17 @@ impl ShardHost {
     /// Acts on a cluster that claims this node while it runs alone, and so takes records which that cluster never sees. See
     /// `boot::Claim` for when that stops the node.
     pub(super) fn poll_claim(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.growth.is_directory_new && self.catalog.topics().next().is_some() {
-            let since = *self.growth.in_use_since.get_or_insert(now);
-            self.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
+        if self.state.growth.is_directory_new && self.state.catalog.topics().next().is_some() {
+            let since = *self.state.growth.in_use_since.get_or_insert(now);
+            self.state.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
         }
-        let Some(claim) = self.links.as_mut().and_then(Links::poll_claim) else { return };
-        if self.growth.dormant.is_none() || core::mem::replace(&mut self.growth.is_claim_told, true) {
+        let Some(claim) = self.state.links.as_mut().and_then(Links::poll_claim) else { return };
+        if self.state.growth.dormant.is_none()
+            || core::mem::replace(&mut self.state.growth.is_claim_told, true)
+        {
             return;
         }
-        if self.growth.is_directory_new {
+        if self.state.growth.is_directory_new {
             let message = format!("{DISK_LOST}{claim}");
             effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
         } else {
@@ -70,32 +73,24 @@ impl ShardHost {
         }
     }
 
-    /// Reports the name of this node as its address, once other nodes reach it there.
-    pub(super) fn poll_name(&mut self) {
-        if let Some(name) = self.links.as_mut().and_then(Links::poll_confirmed_name) {
-            self.growth.site.host = name;
-            self.first_shards().into_iter().for_each(|peer| self.tell_site(peer));
-        }
-    }
-
     /// On shard 0: answers who has asked to be a member, or asks the controller.
     pub(super) fn poll_applicants(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        while let Some(applicant) = self.links.as_mut().and_then(|links| links.poll_applicant()) {
+        while let Some(applicant) = self.state.links.as_mut().and_then(|links| links.poll_applicant()) {
             let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
             // Nodes on other hosts would look for it on their own.
-            let is_loopback = ip_of(&self.growth.site.host).is_some_and(|host| host.is_loopback());
-            if self.growth.site.host.is_empty() || is_loopback {
-                self.growth.site.host.clone_from(&applicant.reached_at);
+            let is_loopback = ip_of(&self.state.growth.site.host).is_some_and(|host| host.is_loopback());
+            if self.state.growth.site.host.is_empty() || is_loopback {
+                self.state.growth.site.host.clone_from(&applicant.reached_at);
             }
             match self.judge_applicant(now.mono, &applicant) {
-                Ok(Verdict::Member(node)) => self.admit_node(connection, node, effects),
+                Ok(Verdict::Member(node)) => self.state.admit_node(connection, node, effects),
                 Ok(Verdict::New) => {
                     let (node, site) = (applicant.application.node, applicant.application.site);
                     let number = self.requests.insert(Waiting::Admission(Admitting { connection, disk }));
                     let wish = LayoutChange::Admit { node, disk, site, at: now.wall };
                     self.send_command(number, Command::Layout(wish), effects);
                 }
-                Err(refused) => self.turn_applicant_down(connection, refused, effects),
+                Err(refused) => self.state.turn_applicant_down(connection, refused, effects),
             }
         }
     }
@@ -107,41 +102,78 @@ impl ShardHost {
             let words = format!("node {node} is running already; leave --node-id out, or give another one");
             Err((Reason::SameNode, words))
         };
-        if wanted == Some(self.identity.node) {
-            return in_use(self.identity.node);
+        if wanted == Some(self.state.identity.node) {
+            return in_use(self.state.identity.node);
         }
-        if self.growth.is_dismissed {
+        if self.state.growth.is_dismissed {
             return Err((
                 Reason::Stranger,
                 "the node that was asked has been decommissioned; ask another one".to_owned(),
             ));
         }
-        if self.cluster.is_none()
+        if self.state.cluster.is_none()
             && self.life.is_serving()
-            && self.controller.as_ref().is_some_and(Controller::is_idle)
+            && self.state.controller.as_ref().is_some_and(Controller::is_idle)
         {
             self.post_growth_to_others(|| GrowthPost::Found);
             self.wake_cluster(now);
         }
-        if self.catalog.cluster().is_none() || !self.life.is_serving() {
+        if self.state.catalog.cluster().is_none() || !self.life.is_serving() {
             let words =
                 self.founding_problem().unwrap_or_else(|| "the node that was asked is busy".to_owned());
             return Err((Reason::NotYet, words));
         }
         let disk = copy_of(applicant.application.disk);
-        let members = self.catalog.members();
+        let members = self.state.catalog.members();
         if let Some(member) = members.iter().find(|member| member.copy == disk) {
             return Ok(Verdict::Member(member.node));
         }
         // Its disk was replaced. That needs no controller, which there may not be before it is back.
-        let Some(node) = wanted.filter(|node| self.catalog.is_member(*node)) else {
+        let Some(node) = wanted.filter(|node| self.state.catalog.is_member(*node)) else {
             return Ok(Verdict::New);
         };
-        if self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
+        if self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
             // It may have been wiped a moment ago.
             return in_use(node).map_err(|(_, words)| (Reason::NotYet, words));
         }
         Ok(Verdict::Member(node))
+    }
+
+    /// This shard of a node that was alone takes its part in a cluster.
+    pub(super) fn wake_cluster(&mut self, now: Mono) {
+        if let Some(cluster) = self.state.growth.dormant.take() {
+            self.state.cluster = Some(*cluster);
+            self.begin_in_cluster(now);
+        }
+    }
+
+    /// On shard 0: finds out that this node is no member any more, by the metadata or because others say so.
+    pub(super) fn look_for_dismissal(&mut self, effects: &mut Effects<Mail>) {
+        let Some(me) = self.state.cluster.as_ref().map(|cluster| cluster.me) else { return };
+        let is_former = self.state.catalog.layout().former().get(&me.node) == Some(&me.copy);
+        if !self.state.growth.is_dismissed
+            && (is_former || self.state.links.as_ref().is_some_and(|links| links.is_dismissed()))
+        {
+            warn!("{DISMISSED}");
+            self.post_growth_to_others(|| GrowthPost::Dismissed);
+            self.end_as_dismissed(effects);
+        }
+    }
+
+    pub(super) fn end_as_dismissed(&mut self, effects: &mut Effects<Mail>) {
+        self.state.growth.is_dismissed = true;
+        self.give_up_copies();
+        self.state.links.iter_mut().for_each(|links| links.close(effects));
+    }
+}
+
+impl ShardState {
+    /// Reports the name of this node as its address, once other nodes reach it there.
+    pub(super) fn poll_name(&mut self) {
+        if let Some(name) = self.links.as_mut().and_then(Links::poll_confirmed_name) {
+            self.growth.site.host = name;
+            self.first_shards().into_iter().for_each(|peer| self.tell_site(peer));
+        }
     }
 
     /// The controller has decided, and that is applied here.
@@ -188,33 +220,6 @@ impl ShardHost {
         self.links.iter_mut().for_each(|links| links.turn_down(connection, reason, words.clone(), effects));
     }
 
-    /// This shard of a node that was alone takes its part in a cluster.
-    pub(super) fn wake_cluster(&mut self, now: Mono) {
-        if let Some(cluster) = self.growth.dormant.take() {
-            self.cluster = Some(*cluster);
-            self.begin_in_cluster(now);
-        }
-    }
-
-    /// On shard 0: finds out that this node is no member any more, by the metadata or because others say so.
-    pub(super) fn look_for_dismissal(&mut self, effects: &mut Effects<Mail>) {
-        let Some(me) = self.cluster.as_ref().map(|cluster| cluster.me) else { return };
-        let is_former = self.catalog.layout().former().get(&me.node) == Some(&me.copy);
-        if !self.growth.is_dismissed
-            && (is_former || self.links.as_ref().is_some_and(|links| links.is_dismissed()))
-        {
-            warn!("{DISMISSED}");
-            self.post_growth_to_others(|| GrowthPost::Dismissed);
-            self.end_as_dismissed(effects);
-        }
-    }
-
-    pub(super) fn end_as_dismissed(&mut self, effects: &mut Effects<Mail>) {
-        self.growth.is_dismissed = true;
-        self.give_up_copies();
-        self.links.iter_mut().for_each(|links| links.close(effects));
-    }
-
     /// What people are told of a node that has been decommissioned.
     pub(in crate::cluster) fn dismissed_problem(&self) -> Option<String> {
         self.growth.is_dismissed.then(|| DISMISSED.to_owned())
@@ -243,14 +248,14 @@ mod tests {
         let host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), Vec::new()));
         let (mut host, mut effects) = (host.with_new_directory(true).alone_for_now(), Effects::new());
         if has_topic {
-            host.catalog.apply(&orders());
+            host.state.catalog.apply(&orders());
         }
         host.poll_claim(Mono(0), &mut effects);
         let (now, connection) = (Mono(0) + after, ConnectionId { slot: 0, generation: 0 });
         let from = Introduction { cluster: Some([7; 16]), ..of(2) };
         let hello = Hello { version_min: 1, version_max: VERSION, node: NodeId(1), shard: ShardId(0), from };
         let hello = encode(Kind::Hello, &hello, []).concat();
-        let links = host.links.as_mut().unwrap();
+        let links = host.state.links.as_mut().unwrap();
         links.handle_accepted(now, connection, (Proof::Plain, None), &mut effects);
         links.handle_received(now, connection, Received::Lent(&hello), &mut effects);
         host.poll_claim(now, &mut effects);

@@ -29,8 +29,10 @@ use tracing::info;
 
 use super::Cluster;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::kafka::Electing;
+use crate::kafka::elect_leaders::poll_electing;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 
@@ -108,28 +110,28 @@ impl ShardHost {
     /// What there is to do in a turn, behind what the cluster has applied.
     pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.poll_claim(now.mono, effects);
-        self.poll_name();
+        self.state.poll_name();
         self.poll_applicants(now, effects);
-        if self.cluster.as_ref().is_none_or(|cluster| !cluster.has_begun) {
+        if self.state.cluster.as_ref().is_none_or(|cluster| !cluster.has_begun) {
             return;
         }
         self.poll_relocation(effects);
-        if now.mono < self.growth.looked_at + LOOKED_AT_EVERY {
+        if now.mono < self.state.growth.looked_at + LOOKED_AT_EVERY {
             return;
         }
-        self.growth.looked_at = now.mono;
-        let counts = now.mono >= self.growth.counted_at + COUNTED_EVERY;
+        self.state.growth.looked_at = now.mono;
+        let counts = now.mono >= self.state.growth.counted_at + COUNTED_EVERY;
         if counts {
-            self.growth.counted_at = now.mono;
-            self.share_throttle();
+            self.state.growth.counted_at = now.mono;
+            self.state.share_throttle();
             self.look_for_lagging();
         }
-        self.growth.relocation.try_again();
+        self.state.growth.relocation.try_again();
         self.tell_moves(counts);
-        self.poll_electing(now.mono);
-        if self.identity.shard == ShardId(0) {
+        poll_electing(self, now.mono);
+        if self.state.identity.shard == ShardId(0) {
             self.look_for_dismissal(effects);
-            self.growth.progress.look(now.mono, &self.catalog);
+            self.state.growth.progress.look(now.mono, &self.state.catalog);
             self.poll_steward(now, counts, effects);
         }
     }
@@ -142,19 +144,76 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let here: Vec<PartitionId> =
-            concerned.into_iter().filter(|&id| self.owner(id) == self.identity.shard).collect();
-        self.growth.relocation.wait(here);
+            concerned.into_iter().filter(|&id| self.state.owner(id) == self.state.identity.shard).collect();
+        self.state.growth.relocation.wait(here);
         self.groups.note_moved();
         self.transactions.note_moved();
         if let LayoutChange::Forget(node) = change {
-            self.forget_node(*node);
+            self.state.forget_node(*node);
         }
-        self.follow_members(effects);
-        self.want_copies(PartitionId::METADATA);
-        self.share_throttle();
-        self.tell_of_layout(change);
+        self.state.follow_members(effects);
+        self.state.want_copies(PartitionId::METADATA);
+        self.state.share_throttle();
+        self.state.tell_of_layout(change);
     }
 
+    fn post_growth(&mut self, to: ShardId, line: GrowthPost) {
+        self.peers.metadata_post.push(to, MetadataPost::Growth(line));
+    }
+
+    fn post_growth_to_others(&mut self, line: impl Fn() -> GrowthPost) {
+        let here = self.state.identity.shard;
+        (0..self.state.identity.shards)
+            .map(ShardId)
+            .filter(|&to| to != here)
+            .for_each(|to| self.post_growth(to, line()));
+    }
+
+    /// Another shard of this node says something.
+    pub(crate) fn handle_growth_post(
+        &mut self,
+        now: Mono,
+        from: ShardId,
+        line: GrowthPost,
+        effects: &mut Effects<Mail>,
+    ) {
+        match line {
+            GrowthPost::Found => self.wake_cluster(now),
+            GrowthPost::Durable(edition) => self.state.growth.relocation.note_durable(edition),
+            GrowthPost::Dismissed => self.end_as_dismissed(effects),
+            GrowthPost::Moves(reports) => self.state.growth.progress.hear(now, reports),
+            GrowthPost::GiveWay(partitions) => self.state.give_way(partitions),
+            GrowthPost::Lagging(copies) => self.state.growth.lagging.note(from, copies),
+            GrowthPost::AcceptLoss => self.state.accept_loss_everywhere(),
+        }
+    }
+
+    /// Asks the leaders of these partitions, wherever they are, to let their first copies lead.
+    pub(crate) fn ask_to_give_way(&mut self, partitions: &[PartitionId]) {
+        let mut asked = BTreeMap::<Peer, Vec<PartitionId>>::new();
+        for &id in partitions {
+            let leader = match self.state.leader(id).0 {
+                Some(node) if node == self.state.identity.node => {
+                    Some(Peer { node, shard: self.state.owner(id) })
+                }
+                leader => leader.and_then(|node| self.state.counterpart(node, id)),
+            };
+            leader.into_iter().for_each(|leader| asked.entry(leader).or_default().push(id));
+        }
+        for (leader, partitions) in asked {
+            if leader.node != self.state.identity.node {
+                // Who waits is told after a while that nothing has come of it.
+                self.send_to_any(leader, None, encode(Kind::GiveWay, &GiveWay { partitions }, []));
+            } else if leader.shard == self.state.identity.shard {
+                self.state.give_way(partitions);
+            } else {
+                self.post_growth(leader.shard, GrowthPost::GiveWay(partitions));
+            }
+        }
+    }
+}
+
+impl ShardState {
     /// Other nodes are talked to as the metadata has them.
     pub(crate) fn follow_members(&mut self, effects: &mut Effects<Mail>) {
         let Some(links) = self.links.as_mut().filter(|_| self.catalog.has_layout()) else { return };
@@ -191,65 +250,12 @@ impl ShardHost {
         }
     }
 
-    fn post_growth(&mut self, to: ShardId, line: GrowthPost) {
-        self.peers.metadata_post.push(to, MetadataPost::Growth(line));
-    }
-
-    fn post_growth_to_others(&mut self, line: impl Fn() -> GrowthPost) {
-        let here = self.identity.shard;
-        (0..self.identity.shards)
-            .map(ShardId)
-            .filter(|&to| to != here)
-            .for_each(|to| self.post_growth(to, line()));
-    }
-
-    /// Another shard of this node says something.
-    pub(crate) fn handle_growth_post(
-        &mut self,
-        now: Mono,
-        from: ShardId,
-        line: GrowthPost,
-        effects: &mut Effects<Mail>,
-    ) {
-        match line {
-            GrowthPost::Found => self.wake_cluster(now),
-            GrowthPost::Durable(edition) => self.growth.relocation.note_durable(edition),
-            GrowthPost::Dismissed => self.end_as_dismissed(effects),
-            GrowthPost::Moves(reports) => self.growth.progress.hear(now, reports),
-            GrowthPost::GiveWay(partitions) => self.give_way(partitions),
-            GrowthPost::Lagging(copies) => self.growth.lagging.note(from, copies),
-            GrowthPost::AcceptLoss => self.accept_loss_everywhere(),
-        }
-    }
-
     /// The first shards of other nodes that understand what is said here.
     fn first_shards(&self) -> Vec<Peer> {
         let Some(links) = &self.links else { return Vec::new() };
         let mut peers = links.connected();
         peers.retain(|peer| peer.shard == ShardId(0) && links.version(peer.node) >= LAYOUT_VERSION);
         peers
-    }
-
-    /// Asks the leaders of these partitions, wherever they are, to let their first copies lead.
-    pub(crate) fn ask_to_give_way(&mut self, partitions: &[PartitionId]) {
-        let mut asked = BTreeMap::<Peer, Vec<PartitionId>>::new();
-        for &id in partitions {
-            let leader = match self.leader(id).0 {
-                Some(node) if node == self.identity.node => Some(Peer { node, shard: self.owner(id) }),
-                leader => leader.and_then(|node| self.counterpart(node, id)),
-            };
-            leader.into_iter().for_each(|leader| asked.entry(leader).or_default().push(id));
-        }
-        for (leader, partitions) in asked {
-            if leader.node != self.identity.node {
-                // Who waits is told after a while that nothing has come of it.
-                self.send_to_any(leader, None, encode(Kind::GiveWay, &GiveWay { partitions }, []));
-            } else if leader.shard == self.identity.shard {
-                self.give_way(partitions);
-            } else {
-                self.post_growth(leader.shard, GrowthPost::GiveWay(partitions));
-            }
-        }
     }
 
     /// Another node asks for that.

@@ -7,6 +7,7 @@ use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 
 use super::GrowthPost;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
 /// Copies of what this node leads that are not in sync, by the shard that does.
 #[derive(Debug, Default)]
@@ -20,16 +21,18 @@ impl Lagging {
 
 impl ShardHost {
     pub(super) fn look_for_lagging(&mut self) {
-        let has_racks = self.catalog.layout().sites().any(|(_, site)| site.rack.is_some());
-        let Some(cluster) = self.cluster.as_ref().filter(|_| has_racks) else { return };
+        let has_racks = self.state.catalog.layout().sites().any(|(_, site)| site.rack.is_some());
+        let Some(cluster) = self.state.cluster.as_ref().filter(|_| has_racks) else { return };
         let (here, lagging): (_, BTreeSet<_>) =
-            (self.identity.shard, cluster.replicas.lagging(&self.store).collect());
-        if self.growth.lagging.0.get(&here) != Some(&lagging) {
+            (self.state.identity.shard, cluster.replicas.lagging(&self.state.store).collect());
+        if self.state.growth.lagging.0.get(&here) != Some(&lagging) {
             self.post_growth_to_others(|| GrowthPost::Lagging(lagging.clone()));
-            self.growth.lagging.note(here, lagging);
+            self.state.growth.lagging.note(here, lagging);
         }
     }
+}
 
+impl ShardState {
     /// The nodes in a rack whose copies of a partition that is led on this node are in sync, and stay where they are.
     pub(crate) fn copies_in_rack<'a>(
         &'a self,

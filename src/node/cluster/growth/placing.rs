@@ -16,38 +16,39 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
     let replicas = match change {
         Change::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
         Change::AddPartitions { id, .. } => {
-            host.catalog.target(PartitionId::new(*id, PartitionIndex(0))).len()
+            host.state.catalog.target(PartitionId::new(*id, PartitionIndex(0))).len()
         }
         _ => return,
     };
     // Where every node gets a replica there is no choice, and the preferred leaders stay evenly spread.
-    let has_choice = replicas < host.catalog.staying().count();
+    let has_choice = replicas < host.state.catalog.staying().count();
     let unavailable: Vec<NodeId> =
-        host.catalog.staying().filter(|&node| has_choice && !host.takes_copies(node)).collect();
-    if unavailable == host.catalog.unavailable_nodes() {
+        host.state.catalog.staying().filter(|&node| has_choice && !host.state.takes_copies(node)).collect();
+    if unavailable == host.state.catalog.unavailable_nodes() {
         return;
     }
-    if host.metadata_level() >= Level::SAFEGUARDS {
-        host.log_unasked(&availability::unavailable(&unavailable));
+    if host.state.metadata_level() >= Level::SAFEGUARDS {
+        host.state.log_unasked(&availability::unavailable(&unavailable));
     } else {
         warn!(
             "new partitions cannot avoid {}, and may take no records while that is unavailable: finish the upgrade of {}",
             named(&unavailable),
-            named(&host.nodes_below(Level::SAFEGUARDS))
+            named(&host.state.nodes_below(Level::SAFEGUARDS))
         );
     }
 }
 
 /// Logs the protocol versions of members where they have changed, for a later controller that has not heard all of them.
 pub(super) fn log_protocol_versions(host: &mut ShardHost) {
-    let is_free = host.is_controller() && host.cluster.as_ref().is_some_and(|cluster| !cluster.is_changing);
-    let Some(links) = host.links.as_ref().filter(|_| is_free) else { return };
-    let version = |node| if node == host.identity.node { VERSION } else { links.version(node) };
-    let versions = host.catalog.members().iter().map(|member| (member.node, version(member.node)));
+    let is_free =
+        host.state.is_controller() && host.state.cluster.as_ref().is_some_and(|cluster| !cluster.is_changing);
+    let Some(links) = host.state.links.as_ref().filter(|_| is_free) else { return };
+    let version = |node| if node == host.state.identity.node { VERSION } else { links.version(node) };
+    let versions = host.state.catalog.members().iter().map(|member| (member.node, version(member.node)));
     let changed: Vec<(NodeId, u16)> = versions
-        .filter(|&(node, version)| version != 0 && version != host.catalog.recorded_protocol(node))
+        .filter(|&(node, version)| version != 0 && version != host.state.catalog.recorded_protocol(node))
         .collect();
     if !changed.is_empty() {
-        host.log_unasked(&availability::protocols(&changed));
+        host.state.log_unasked(&availability::protocols(&changed));
     }
 }

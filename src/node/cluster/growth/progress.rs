@@ -13,6 +13,7 @@ use ringmain_wire::peer::{MoveReport, Moves};
 
 use super::GrowthPost;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, PeerFrame, encode};
 
 /// Reports in one frame.
@@ -109,23 +110,25 @@ impl Progress {
 impl ShardHost {
     /// Tells of moves that are led here: where the controller has something to do, or of all.
     pub(super) fn tell_moves(&mut self, of_all: bool) {
-        let Some(cluster) = &self.cluster else { return };
+        let Some(cluster) = &self.state.cluster else { return };
         let report = |MoveStatus { partition, serial, epoch, stage, waits_for }| {
-            let counted = self.store.partition(partition).filter(|_| of_all);
+            let counted = self.state.store.partition(partition).filter(|_| of_all);
             let bytes_left = counted.map(|partition| cluster.replicas.bytes_to_move(partition));
             let (needs_permit, is_done) = (stage == Stage::NeedsPermit, stage == Stage::Done);
             MoveReport { partition, serial, epoch, needs_permit, is_done, bytes_left, waits_for }
         };
-        let told =
-            cluster.replicas.moves(&self.store).filter(|status| of_all || status.stage != Stage::Working);
+        let told = cluster
+            .replicas
+            .moves(&self.state.store)
+            .filter(|status| of_all || status.stage != Stage::Working);
         let reports: Vec<MoveReport> = told.map(report).collect();
         if reports.is_empty() {
             return;
         }
         let (now, controller) = (cluster.now, cluster.leaders.of(PartitionId::METADATA));
-        let mut peers = self.first_shards();
+        let mut peers = self.state.first_shards();
         peers.retain(|peer| of_all || Some(peer.node) == controller);
-        let Some(links) = &mut self.links else { return };
+        let Some(links) = &mut self.state.links else { return };
         for some in reports.chunks(REPORTS_MAX) {
             let frame = encode(Kind::Moves, &Moves { reports: some.to_vec() }, []);
             for &peer in &peers {
@@ -133,13 +136,15 @@ impl ShardHost {
                 let _ = links.send(peer, frame.clone());
             }
         }
-        if self.identity.shard == ShardId(0) {
-            self.growth.progress.hear(now, reports);
+        if self.state.identity.shard == ShardId(0) {
+            self.state.growth.progress.hear(now, reports);
         } else {
             self.post_growth(ShardId(0), GrowthPost::Moves(reports));
         }
     }
+}
 
+impl ShardState {
     /// On shard 0: a shard of another node does.
     pub(in crate::cluster) fn handle_moves(&mut self, now: Mono, frame: &PeerFrame<'_>) {
         if let Ok(Moves { reports }) = frame::decode(frame.body) {

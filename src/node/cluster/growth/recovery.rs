@@ -12,9 +12,40 @@ use super::steward::Recovery;
 use crate::cluster::founding::named;
 use crate::cluster::loss::Acceptance;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::peer::{Kind, encode};
 
 impl ShardHost {
+    /// People accept the loss for the cluster of this name.
+    ///
+    /// # Errors
+    /// Why nothing is given up.
+    pub(crate) fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
+        if self.state.catalog.cluster() != Some(cluster_id) {
+            let name = uuid::Uuid::from_bytes(cluster_id);
+            return Err(format!(
+                "node {} has no data of a cluster {name}; ask a node that has",
+                self.state.identity.node
+            ));
+        }
+        let away = self.state.members_away();
+        if !away.is_empty() {
+            return Err(format!(
+                "nothing is given up while {} may come back with records: start all nodes, those whose disks are lost with empty \
+                 data directories",
+                named(&away)
+            ));
+        }
+        if self.state.identity.shard == ShardId(0) {
+            self.state.accept_loss_everywhere();
+        } else {
+            self.post_growth(ShardId(0), GrowthPost::AcceptLoss);
+        }
+        Ok(())
+    }
+}
+
+impl ShardState {
     /// Copies of this shard without a leader; shard 0 says the rest, and speaks of partitions that have no copy on this node.
     pub(crate) fn describe_loss(&self) -> RecoverResponse {
         let (emptied, away) = (self.replaced_members(), self.members_away());
@@ -89,34 +120,6 @@ impl ShardHost {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let members = self.catalog.members().iter().map(|member| member.node);
         members.filter(|&node| node != self.identity.node && !cluster.replicas.is_heard(node)).collect()
-    }
-
-    /// People accept the loss for the cluster of this name.
-    ///
-    /// # Errors
-    /// Why nothing is given up.
-    pub(crate) fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
-        if self.catalog.cluster() != Some(cluster_id) {
-            let name = uuid::Uuid::from_bytes(cluster_id);
-            return Err(format!(
-                "node {} has no data of a cluster {name}; ask a node that has",
-                self.identity.node
-            ));
-        }
-        let away = self.members_away();
-        if !away.is_empty() {
-            return Err(format!(
-                "nothing is given up while {} may come back with records: start all nodes, those whose disks are lost with empty \
-                 data directories",
-                named(&away)
-            ));
-        }
-        if self.identity.shard == ShardId(0) {
-            self.accept_loss_everywhere();
-        } else {
-            self.post_growth(ShardId(0), GrowthPost::AcceptLoss);
-        }
-        Ok(())
     }
 
     /// On shard 0. Of several copies that are left, the one that has most goes on, wherever it is.

@@ -15,6 +15,7 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 
 use super::GrowthPost;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
 /// What it costs to see to one.
@@ -59,49 +60,80 @@ impl Relocation {
 impl ShardHost {
     /// Sees to as many as a turn has time for.
     pub(super) fn poll_relocation(&mut self, effects: &mut Effects<Mail>) {
-        if self.identity.shard == ShardId(0) {
+        if self.state.identity.shard == ShardId(0) {
             self.look_for_durable_layout();
         }
-        if self.growth.relocation.due.is_empty() {
+        if self.state.growth.relocation.due.is_empty() {
             return;
         }
-        let (mut left, mut led) = (Allowance::new(self.turns.steps()), Vec::new());
+        let (mut left, mut led) = (Allowance::new(self.clients.turns.steps()), Vec::new());
         while left.is_left()
-            && let Some(id) = self.growth.relocation.due.pop_first()
+            && let Some(id) = self.state.growth.relocation.due.pop_first()
         {
             left.spend(PARTITION_STEPS);
-            if self.may_relocate(id) && self.has_to_go(id) {
-                self.cluster.iter_mut().for_each(|cluster| cluster.replicas.remove(id));
-                self.store.remove_copy(id, effects);
-                self.damaged.remove(&id);
+            if self.state.may_relocate(id) && self.state.has_to_go(id) {
+                self.state.cluster.iter_mut().for_each(|cluster| cluster.replicas.remove(id));
+                self.state.store.remove_copy(id, effects);
+                self.state.damaged.remove(&id);
             }
             self.take_up_moved(id);
             if let Some(replicas) =
-                self.cluster.as_ref().map(|cluster| &cluster.replicas).filter(|all| all.leads(id))
+                self.state.cluster.as_ref().map(|cluster| &cluster.replicas).filter(|all| all.leads(id))
             {
-                let (epoch, leader) = (replicas.epoch(id).unwrap_or_default(), Some(self.identity.node));
+                let (epoch, leader) =
+                    (replicas.epoch(id).unwrap_or_default(), Some(self.state.identity.node));
                 led.push(LeaderChange { partition: id, epoch, leader });
             }
         }
         // A copy that has left heard last that there was an election.
-        self.announce(&led);
+        self.state.announce(&led);
     }
 
     fn look_for_durable_layout(&mut self) {
-        let relocation = &mut self.growth.relocation;
+        let relocation = &mut self.state.growth.relocation;
         if let Some((_, edition)) =
-            relocation.logged.take_if(|(sequence, _)| *sequence <= self.store.durable_upto())
+            relocation.logged.take_if(|(sequence, _)| *sequence <= self.state.store.durable_upto())
         {
             relocation.note_durable(edition);
             self.post_growth_to_others(|| GrowthPost::Durable(edition));
         }
-        let (relocation, edition) = (&mut self.growth.relocation, self.catalog.layout().edition());
-        let is_logged = self.cluster.as_ref().is_some_and(|cluster| cluster.logged >= cluster.applied);
+        let (relocation, edition) =
+            (&mut self.state.growth.relocation, self.state.catalog.layout().edition());
+        let is_logged = self.state.cluster.as_ref().is_some_and(|cluster| cluster.logged >= cluster.applied);
         if relocation.logged.is_none() && edition > relocation.durable && is_logged {
-            relocation.logged = Some((self.store.logged_upto(), edition));
+            relocation.logged = Some((self.state.store.logged_upto(), edition));
         }
     }
 
+    /// Takes up the copy of a partition of this shard that has moved, now or when that can be.
+    pub(in crate::cluster) fn take_up_moved(&mut self, id: PartitionId) {
+        if self.state.catalog.placed(id).is_none() || !self.life.is_serving() {
+            return;
+        }
+        if !self.state.may_relocate(id) || self.state.has_to_go(id) {
+            self.state.growth.relocation.later.insert(id);
+            return;
+        }
+        let Some((me, cluster)) = self.state.copy_wanted_here(id).zip(self.state.cluster.as_mut()) else {
+            return;
+        };
+        if cluster.replicas.copy_here(id).is_none() {
+            if self.state.store.partition(id).is_some() {
+                self.state.store.replicate(id);
+            } else if self.state.store.create_arriving(id) {
+                self.state.store.log_committed(id);
+            } else {
+                self.state.growth.relocation.later.insert(id);
+                return;
+            }
+            cluster.replicas.add(cluster.now, &self.state.store, id, me, self.state.catalog.first_voters(id));
+            self.state.set_limits_of(id.topic, &[id]);
+        }
+        self.state.want_copies(id);
+    }
+}
+
+impl ShardState {
     /// Whether a partition has moved, and the next start knows all of that.
     fn may_relocate(&self, id: PartitionId) -> bool {
         self.catalog.placed(id).is_some_and(|placed| placed.edition() <= self.growth.relocation.durable)
@@ -124,30 +156,5 @@ impl ShardHost {
             // A new disk has gone through the time when its node had the only copy.
             None => !partition.is_replicated() && self.catalog.first_voters(id).0 != [wanted],
         }
-    }
-
-    /// Takes up the copy of a partition of this shard that has moved, now or when that can be.
-    pub(in crate::cluster) fn take_up_moved(&mut self, id: PartitionId) {
-        if self.catalog.placed(id).is_none() || !self.life.is_serving() {
-            return;
-        }
-        if !self.may_relocate(id) || self.has_to_go(id) {
-            self.growth.relocation.later.insert(id);
-            return;
-        }
-        let Some((me, cluster)) = self.copy_wanted_here(id).zip(self.cluster.as_mut()) else { return };
-        if cluster.replicas.copy_here(id).is_none() {
-            if self.store.partition(id).is_some() {
-                self.store.replicate(id);
-            } else if self.store.create_arriving(id) {
-                self.store.log_committed(id);
-            } else {
-                self.growth.relocation.later.insert(id);
-                return;
-            }
-            cluster.replicas.add(cluster.now, &self.store, id, me, self.catalog.first_voters(id));
-            self.set_limits_of(id.topic, &[id]);
-        }
-        self.want_copies(id);
     }
 }

@@ -11,9 +11,9 @@ use ringmain_wire::plural::{agreeing, counted, size};
 
 use crate::cluster::founding::named;
 use crate::cluster::health::span;
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
-impl ShardHost {
+impl ShardState {
     /// On shard 0.
     pub(crate) fn describe_layout(&self, with_topics: bool) -> LayoutResponse {
         let (layout, here) = (self.catalog.layout(), self.identity.node);

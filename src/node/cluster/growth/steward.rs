@@ -16,6 +16,7 @@ use ringmain_wire::peer::{LAYOUT_VERSION, MoveReport, Site};
 
 use super::placing::log_protocol_versions;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
@@ -51,6 +52,29 @@ impl Steward {
 }
 
 impl ShardHost {
+    /// Asks for the next decision, if one is due. Where it `plans`, it looks at all partitions.
+    pub(super) fn poll_steward(&mut self, now: Now, plans: bool, effects: &mut Effects<Mail>) {
+        if self.state.growth.steward.is_asking || !self.life.is_serving() || self.state.may_lack_topics() {
+            return;
+        }
+        log_protocol_versions(self);
+        // A plan rests on all that is decided.
+        let plans = plans && self.state.controller.as_ref().is_some_and(Controller::is_idle);
+        let wish = self.state.recovery_to_record(now.wall).or_else(|| {
+            let wish = || self.state.departure(plans).or_else(|| self.state.next_moves(plans));
+            self.state
+                .is_controller()
+                .then(|| self.state.new_sites().or_else(wish).or_else(|| self.state.next_steps()))?
+        });
+        if let Some(wish) = wish {
+            self.state.growth.steward.is_asking = true;
+            let number = self.requests.insert(Waiting::Steward);
+            self.send_command(number, Command::Layout(wish), effects);
+        }
+    }
+}
+
+impl ShardState {
     /// Says to a peer that was just connected where this node is.
     pub(in crate::cluster) fn tell_site(&mut self, peer: Peer) {
         let is_between_firsts = peer.shard == ShardId(0) && self.identity.shard == ShardId(0);
@@ -70,25 +94,6 @@ impl ShardHost {
             && check_site(&site).is_ok()
         {
             self.growth.steward.sites.insert(from.node, site);
-        }
-    }
-
-    /// Asks for the next decision, if one is due. Where it `plans`, it looks at all partitions.
-    pub(super) fn poll_steward(&mut self, now: Now, plans: bool, effects: &mut Effects<Mail>) {
-        if self.growth.steward.is_asking || !self.life.is_serving() || self.may_lack_topics() {
-            return;
-        }
-        log_protocol_versions(self);
-        // A plan rests on all that is decided.
-        let plans = plans && self.controller.as_ref().is_some_and(Controller::is_idle);
-        let wish = self.recovery_to_record(now.wall).or_else(|| {
-            let wish = || self.departure(plans).or_else(|| self.next_moves(plans));
-            self.is_controller().then(|| self.new_sites().or_else(wish).or_else(|| self.next_steps()))?
-        });
-        if let Some(wish) = wish {
-            self.growth.steward.is_asking = true;
-            let number = self.requests.insert(Waiting::Steward);
-            self.send_command(number, Command::Layout(wish), effects);
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_metadata::layout::{Layout, Rate};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 
-use crate::host::ShardHost;
+use crate::host::components::ShardState;
 
 /// Records of one partition that go to a new copy.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ fn share(layout: &Layout, node: NodeId, streams: &[Stream]) -> Option<u64> {
     Some(received.chain(layout.ceiling(node, Rate::Sent)).min()? / shards.len().max(1) as u64)
 }
 
-impl ShardHost {
+impl ShardState {
     /// Partitions that this shard leads and that are on their way.
     pub(crate) fn moving_here(&self) -> u64 {
         let leads =

@@ -79,7 +79,7 @@ impl PendingChange {
         from: &Requester,
         describe: impl FnOnce() -> Option<Description>,
     ) -> Self {
-        if !host.audits_changes() || from.is_node_itself {
+        if !host.access.audits_changes() || from.is_node_itself {
             return Self(None);
         }
         Self(describe().map(|description| {
@@ -255,7 +255,7 @@ mod tests {
     fn begin(node: &mut TestNode, description: Description) -> PendingChange {
         let connection = node.connect(0, Listener::Kafka);
         let host = node.shard(0);
-        PendingChange::begin(host, host.requester(connection).unwrap(), || Some(description))
+        PendingChange::begin(host, host.clients.requester(connection).unwrap(), || Some(description))
     }
 
     fn line(words: &str) -> String {
@@ -274,7 +274,7 @@ mod tests {
         let mut node = node(1);
         let change = begin(&mut node, Description::list("set".to_owned(), (0..23).map(|it| it.to_string())));
         let outcomes = [Outcome::Rejected, Outcome::Unknown].into_iter().chain([Outcome::Done; 21]);
-        node.shard_mut(0).audit.finish_each(change, outcomes);
+        node.shard_mut(0).access.audit.finish_each(change, outcomes);
         let first: Vec<String> = (2..22).map(|it| it.to_string()).collect();
         let first = format!("changed: set: {}", first.join(", "));
         assert_eq!(take_lines(), [&first, "changed: set: 22", "may have changed: set: 1"].map(line));
@@ -284,7 +284,7 @@ mod tests {
     fn a_name_cannot_forge_a_line_or_fill_the_log() {
         let mut node = node(1);
         let change = begin(&mut node, Description::new("a\nchanged: b\u{1b}".to_owned()));
-        node.shard_mut(0).audit.finish(change, Outcome::Done);
+        node.shard_mut(0).access.audit.finish(change, Outcome::Done);
         assert_eq!(take_lines(), [line(r"changed: a\nchanged: b\u{1b}")]);
         assert_eq!(quoted(&"é".repeat(30_000)).chars().count(), NAME_CHARS_MAX + 3);
     }
@@ -294,7 +294,7 @@ mod tests {
         let mut node = node(1);
         let commit = |node: &mut TestNode, group: &str, offset: u32| {
             let change = begin(node, Description::list(group.to_owned(), [offset.to_string()]).frequent());
-            node.shard_mut(0).audit.finish(change, Outcome::Done);
+            node.shard_mut(0).access.audit.finish(change, Outcome::Done);
         };
         (0..100).for_each(|offset| commit(&mut node, "busy", offset));
         assert_eq!(take_lines().len(), BURST as usize);

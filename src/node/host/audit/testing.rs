@@ -69,6 +69,7 @@ pub(crate) fn lines_after_hanging_up(
     request: &[u8],
 ) -> Vec<String> {
     node.shard_mut(connection.generation as usize)
+        .clients
         .connections
         .get_mut(&connection)
         .unwrap()

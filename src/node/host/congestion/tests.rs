@@ -100,17 +100,17 @@ fn who_has_gone_holds_nobody_up() {
 fn who_needs_no_room_any_more_waits_anew_with_what_it_sends_next() {
     let mut host = ShardHost::new(config(ShardId(0), 1));
     let later = NOW + Duration::from_secs(4);
-    assert!(host.congestion.must_wait(NOW, connection(0), demand(10), |_| false));
+    assert!(host.data.congestion.must_wait(NOW, connection(0), demand(10), |_| false));
     assert!(
         !host.must_wait_for_room(later, connection(0), demand(0)),
         "another node leads its partition by now"
     );
-    assert!(host.congestion.must_wait(later, connection(0), demand(20), |_| false));
-    assert_eq!(host.congestion.deadline(), Some(later + TIMEOUT));
-    assert_eq!(admit(&mut host.congestion, later, |first| first.bytes == 20), Some(0));
+    assert!(host.data.congestion.must_wait(later, connection(0), demand(20), |_| false));
+    assert_eq!(host.data.congestion.deadline(), Some(later + TIMEOUT));
+    assert_eq!(admit(&mut host.data.congestion, later, |first| first.bytes == 20), Some(0));
     assert!(!host.must_wait_for_room(later, connection(0), demand(0)));
     assert!(
-        host.congestion.must_wait(later, connection(0), demand(30), |_| false),
+        host.data.congestion.must_wait(later, connection(0), demand(30), |_| false),
         "its turn was that of another one"
     );
 }
@@ -148,16 +148,16 @@ fn what_a_node_has_sent_on_waits_until_its_own_connection_ends() {
     let hello = Hello { version_min, version_max, node: NodeId(1), shard: ShardId(0), from: of(2) };
     let hello = encode(Kind::Hello, &hello, []).concat();
     host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&hello) }, &mut effects);
-    hold(&mut host.congestion, 2, 7, 10);
+    hold(&mut host.data.congestion, 2, 7, 10);
 
     // It is silent for a while, and this node's connection to it is lost. It still waits for answers.
     host.give_up_peer(now.mono, peer(2), &mut effects);
     let lost = LinkEvent::Lost { peer: peer(2), loss: Loss::Closed };
     host.handle_link_event(now.mono, lost, &mut effects);
     host.poll_links(now.mono, &mut effects);
-    assert_eq!(host.congestion.sent_on_bytes, 10);
+    assert_eq!(host.data.congestion.sent_on_bytes, 10);
     host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&[]) }, &mut effects);
-    assert_eq!(host.congestion.sent_on_bytes, 0);
+    assert_eq!(host.data.congestion.sent_on_bytes, 0);
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn where_too_much_was_sent_on_the_store_is_asked_first_about_what_came_first() {
 #[test]
 fn what_needs_no_room_overtakes_nothing_for_its_partition() {
     let mut host = ShardHost::new(config(ShardId(0), 2));
-    hold(&mut host.congestion, 2, 7, 10);
+    hold(&mut host.data.congestion, 2, 7, 10);
     let now = Now { mono: NOW, wall: TimestampMs(0) };
     let other = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
     for (partition, waiting) in [(other, 1), (PartitionId::METADATA, 3)] {
@@ -190,10 +190,10 @@ fn what_needs_no_room_overtakes_nothing_for_its_partition() {
         }];
         host.handle_sent_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
         host.handle_sent_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
-        assert_eq!(host.congestion.waiting.len(), waiting);
+        assert_eq!(host.data.congestion.waiting.len(), waiting);
     }
-    assert!(host.congestion.admit(NOW, |_| true).is_some());
-    assert!(host.congestion.admit(NOW, |_| false).is_some(), "they need no room and follow at once");
+    assert!(host.data.congestion.admit(NOW, |_| true).is_some());
+    assert!(host.data.congestion.admit(NOW, |_| false).is_some(), "they need no room and follow at once");
 }
 
 #[test]
@@ -206,16 +206,17 @@ fn who_waits_here_and_for_another_shard_does_so_once() {
     let produce = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &[0; 2]);
     let (now, mut effects) = (node.now, Vec::new());
     let host = node.shard_mut(0);
-    let is_busy =
-        |host: &mut ShardHost| host.congestion.must_wait(now.mono, connection(99), demand(10), |_| false);
+    let is_busy = |host: &mut ShardHost| {
+        host.data.congestion.must_wait(now.mono, connection(99), demand(10), |_| false)
+    };
 
     assert!(is_busy(host));
     let received = Event::Received { connection: client, data: Received::Lent(&produce) };
     host.handle(now, received, &mut effects);
-    assert_eq!(host.congestion.waiting.len(), 2, "it waits here");
+    assert_eq!(host.data.congestion.waiting.len(), 2, "it waits here");
     (0..PRODUCES_MAX).for_each(|_| host.peers.handle_asked(ShardId(1), Asking::Produce));
     host.resume_producers(now, &mut effects);
-    assert!(host.congestion.waiting.is_empty(), "it waits for the other shard");
+    assert!(host.data.congestion.waiting.is_empty(), "it waits for the other shard");
     assert!(is_busy(host));
     host.peers.handle_over(ShardId(1), Asking::Produce);
     host.resume_connections(now, &mut effects);

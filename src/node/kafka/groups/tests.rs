@@ -23,7 +23,6 @@ use ringmain_wire::kafka::offset_fetch::{
 
 use crate::cluster::Cluster;
 use crate::cluster::testing::grant_lease;
-use crate::host::ShardHost;
 use crate::host::testing::TestNode;
 use crate::kafka::testing::Client;
 use crate::peer::Introduction;
@@ -209,7 +208,7 @@ fn a_node_that_has_not_heard_of_its_cluster_does_not_say_that_nothing_was_commit
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     client.node = TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        ShardHost { cluster: Some(cluster), ..host }
+        host.in_cluster(cluster)
     });
     grant_lease(client.node.shard_mut(0));
     let fetch = |client: &mut Client| {
@@ -231,7 +230,7 @@ fn a_consumer_is_not_told_that_there_is_no_topic_of_which_its_coordinator_has_ye
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     client.node = TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        ShardHost { cluster: Some(cluster), ..host }
+        host.in_cluster(cluster)
     });
     grant_lease(client.node.shard_mut(0));
     let create = |id, name: &str| Change::CreateTopic {

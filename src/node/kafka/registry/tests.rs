@@ -12,6 +12,7 @@ use ringmain_wire::kafka::{
 use super::*;
 use crate::host::audit::testing::{add_second_node, lines_after_hanging_up, node, take_lines};
 use crate::kafka::describe_configs::{GROUP, TOPIC};
+use crate::kafka::elect_leaders::poll_electing;
 use crate::kafka::testing::{Client, batch};
 
 #[test]
@@ -239,7 +240,7 @@ impl AuditedNode {
         };
         self.expect(&elect, &[]);
         let now = self.client.node.now.mono;
-        self.client.node.shard_mut(1).poll_electing(now);
+        poll_electing(self.client.node.shard_mut(1), now);
         let line = r#"may have changed: preferred leaders elected: shared/0 user="ann" client=127.0.0.1"#;
         assert_eq!(take_lines(), [line]);
         self.tried.insert(Api::ElectLeaders);

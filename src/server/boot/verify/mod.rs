@@ -15,6 +15,8 @@ use ringmain_wal::names::partition_directory;
 use ringmain_wal::superblock::Superblock;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 
+use super::{history, identity, membership};
+
 pub use finding::{Finding, FindingKind};
 
 use ringmain_metadata::catalog::Catalog;
@@ -38,6 +40,12 @@ const EXPECTED: &[&str] = &[
     "lock",
     ".direct-io-probe",
     LOST_AND_FOUND,
+    history::STARTS,
+    identity::JOINING,
+    membership::SEEDS,
+    membership::CLAIMED,
+    membership::DETACHED,
+    ringmain_tuning::disk::FILE_NAME,
 ];
 
 /// How much there is of everything.

@@ -1,0 +1,100 @@
+//! The parts of a [`ShardHost`](super::ShardHost). Code that needs only one of them is a method of that part, and cannot reach the others.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use ringmain_access::wrong_port::WrongPorts;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::controller::Controller;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::store::Store;
+use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+
+use super::audit::Audit;
+use super::congestion::Congestion;
+use super::connection::Connection;
+use super::frame_room::FrameRoom;
+use super::lending::Lending;
+use super::logins::LoginDesk;
+use super::long_answers::LongAnswers;
+use super::slow_clients::SlowClients;
+use super::surroundings::EncryptionTold;
+use super::turns::Turns;
+use super::{Identity, Truncated};
+use crate::cluster::Cluster;
+use crate::cluster::drivers::Drivers;
+use crate::cluster::growth::Growth;
+use crate::data::list_offsets::Lookings;
+use crate::data::order::Refusals;
+use crate::data::records::RecordJudge;
+use crate::kafka::{Portions, Seeking};
+use crate::metadata::adjusting::Adjusting;
+use crate::metadata::leaving::Leaving;
+use crate::metadata::producer_ids::ProducerIds;
+use crate::peer::Links;
+
+/// What a shard stores and knows: its partitions, the metadata, and its view of the cluster. It knows nothing of clients or their requests.
+#[derive(Debug)]
+pub(crate) struct ShardState {
+    pub(crate) identity: Identity,
+    pub(crate) store: Store,
+    pub(crate) catalog: Catalog,
+    pub(crate) damaged: BTreeSet<PartitionId>,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// With other nodes.
+    pub(crate) links: Option<Links>,
+    /// On a node that has peers.
+    pub(crate) cluster: Option<Cluster>,
+    pub(crate) growth: Growth,
+    pub(crate) drivers: Drivers,
+    /// On shard 0.
+    pub(crate) controller: Option<Controller>,
+    pub(crate) truncated: VecDeque<Truncated>,
+}
+
+/// The client connections of a shard, and the limits on the memory and time that they may take.
+#[derive(Debug)]
+pub(crate) struct Clients {
+    pub(crate) connections: BTreeMap<ConnectionId, Connection>,
+    /// Connections that may have something to start.
+    pub(crate) touched: Vec<ConnectionId>,
+    /// Connections whose next frame no longer waits.
+    pub(crate) resumed: Vec<ConnectionId>,
+    pub(crate) turns: Turns,
+    pub(crate) frame_room: FrameRoom,
+    pub(crate) slow_clients: SlowClients,
+    pub(crate) wrong_ports: WrongPorts,
+    pub(crate) long_answers: LongAnswers,
+}
+
+/// Authentication, and the audit log.
+#[derive(Debug)]
+pub(crate) struct AccessControl {
+    pub(crate) login_desk: LoginDesk,
+    pub(crate) audit: Audit,
+    pub(crate) encryption: Option<EncryptionTold>,
+}
+
+/// The state of produce, fetch and offset requests between iterations of the event loop.
+#[derive(Debug)]
+pub(crate) struct DataPath {
+    pub(crate) congestion: Congestion,
+    pub(crate) record_judge: RecordJudge,
+    pub(crate) refusals: Refusals,
+    pub(crate) lending: Lending,
+    pub(crate) lookings: Lookings,
+}
+
+/// Kafka requests that are handled over several iterations of the event loop.
+#[derive(Debug)]
+pub(crate) struct KafkaWork {
+    pub(crate) portions: Portions,
+    pub(crate) seeking: Seeking,
+}
+
+/// Work that follows from metadata changes, and producer ids.
+#[derive(Debug)]
+pub(crate) struct MetadataWork {
+    pub(crate) producer_ids: ProducerIds,
+    pub(crate) adjusting: Adjusting,
+    pub(crate) leaving: Leaving,
+}
